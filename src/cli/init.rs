@@ -83,6 +83,10 @@ pub(super) struct InitArgs {
     /// Poll the table and delete each row after delivery, instead of marking it.
     #[arg(long)]
     delete_delivered: bool,
+    /// Use this option and write it to the file, e.g. producer.override.security.protocol=SASL_SSL.
+    /// Give a secret as a reference in single quotes, such as ${env:KAFKA_PASSWORD}. Can be repeated.
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    overrides: Vec<String>,
 }
 
 /// `outboxd.source.mode`
@@ -127,6 +131,9 @@ impl InitArgs {
         if let Some(reason) = self.destination().refusal(self.topic.as_deref()) {
             return usage_error(reason);
         }
+        if let Some(reason) = self.find_invalid_override() {
+            return usage_error(reason);
+        }
         if container::is_cosmos_address(&self.database) {
             return self.execute_for_container();
         }
@@ -155,13 +162,23 @@ impl InitArgs {
         // This configuration is also used to connect before the table is known.
         let draft = self.draft_new_table(url, Mode::Poll, false);
         let config = self.load_draft(url.secret(), &draft);
-        // The loader takes the draft's options for those of a flag that this command lacks.
+        // The loader takes all the draft's options for those of `--set`, although most are not.
         let config = config.map_err(|it| usage_error(it.to_string().replace("--set: ", "")))?;
         let (surveyor, topics) = tokio::join!(
             connection::connect(&config, url),
-            evidence::list_topics(&config)
+            evidence::list_topics(&config, self.read_records)
         );
         let surveyor = surveyor.map_err(|message| print_error(&message, Exit::Failed))?;
+        if let Err(reason) = &topics
+            && self.read_records
+            && config.sink.records().is_ok()
+        {
+            let message = format!(
+                "{reason} No file was written; without --read-records, init guesses instead."
+            );
+            return Err(print_error(&message, Exit::Failed));
+        }
+
         let log_obstacle = surveyor.log_obstacle();
         if let (Some(obstacle), Some(Mode::Log)) = (log_obstacle, self.mode) {
             return Err(usage_error(format_args!("{obstacle}, or use --mode poll")));
@@ -207,7 +224,7 @@ impl InitArgs {
         let destination = self.destination();
         let messages = default_messages(url, mode, destination.addressing());
         draft.add_messages(&destination, &messages);
-        self.apply_topic(&mut draft);
+        self.apply_flags(&mut draft);
         draft
     }
 
@@ -332,7 +349,6 @@ impl InitArgs {
         if let Some(topic) = draft.find_mut(MessageOptions::TOPIC) {
             table.compare_topics(topic, &topics, &url.database);
         }
-        self.apply_topic(draft);
         let addressing = self.destination().addressing();
         // A worker that deletes its rows leaves nothing that `adopt` could check the key against.
         if let Some(key) = (draft.find_mut(MessageOptions::KEY)).filter(|_| self.delete_delivered) {
@@ -344,6 +360,8 @@ impl InitArgs {
         if draft.is_polled() {
             table.spell_uuids(&mut draft.0);
         }
+        self.apply_flags(draft);
+
         // The answers tell which rows are delivered.
         write::ask(draft, |section| !section.is_message())?;
         let can_read = draft.is_polled() && !self.delete_delivered && !topics.is_empty();
@@ -355,6 +373,7 @@ impl InitArgs {
             let reading = Box::pin(reading).await;
             (has_records, unmatched) = (reading.has_records, reading.unmatched);
             notes.extend(reading.notes);
+            self.apply_flags(draft);
         } else if self.read_records {
             notes.push("No records were read: that needs topics in Kafka, and a polled table that keeps its delivered rows.".to_owned());
         }

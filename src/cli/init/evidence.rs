@@ -16,24 +16,35 @@ use crate::router::MessageOptions;
 
 /// The time that unavailable brokers may add to the command.
 const LIST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same if the user has asked for their records.
+const REQUIRED_LIST_TIMEOUT: Duration = Duration::from_secs(30);
 const EVENT_TYPE_OPTION: &str = "outboxd.message.header.eventType";
 const TOPIC_MAP_OPTION: &str = "outboxd.topic.map";
 
 /// Returns the names of the existing topics, or a note on why the broker gives no evidence.
-pub(super) async fn list_topics(config: &Connector) -> Result<Vec<String>, String> {
+pub(super) async fn list_topics(
+    config: &Connector,
+    is_required: bool,
+) -> Result<Vec<String>, String> {
     let store = config.sink.records().map_err(|_| {
         format!(
             "Messages cannot be read back from {}, so if a worker sent these events, compare the guesses with its code.",
             config.sink.capabilities().name
         )
     })?;
-    match tokio::time::timeout(LIST_TIMEOUT, store.partition_counts(LIST_TIMEOUT)).await {
-        Ok(Ok(topics)) => Ok(topics.into_keys().collect()),
-        // The check of the written file names the cause.
-        _ => Err(
-            "Kafka's topics could not be listed, so they gave no evidence. If the brokers need TLS or SASL, add those options to the file; for a polled table, `outboxd adopt` then finds your worker's records.".to_owned(),
-        ),
-    }
+
+    let timeout = if is_required {
+        REQUIRED_LIST_TIMEOUT
+    } else {
+        LIST_TIMEOUT
+    };
+    let topics = store.partition_counts(timeout).await.map_err(|error| {
+        format!(
+            "Kafka's topics could not be listed: {error}. If the brokers need TLS or SASL, give init those \
+             options, as in --set producer.override.security.protocol=SASL_SSL."
+        )
+    })?;
+    Ok(topics.into_keys().collect())
 }
 
 /// The result of reading the worker's records.

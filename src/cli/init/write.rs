@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal, Stderr, StdinLock, Write};
 use super::draft::{ConfigDraft, DraftSection};
 use super::{InitArgs, prompt};
 use crate::cli::{Exit, print_error};
+use crate::config::is_secret_override;
 use crate::infer::choose_exchange;
 use crate::infer::setting::{Basis, Setting};
 use crate::router::MessageOptions;
@@ -44,8 +45,19 @@ impl InitArgs {
         format!("{file} already exists and will not be overwritten; specify another FILE")
     }
 
-    /// Sets the topic or exchange that the command line names, if any.
-    pub(super) fn apply_topic(&self, draft: &mut ConfigDraft) {
+    /// Returns why an argument of `--set` cannot be written to the file, without quoting its value.
+    pub(super) fn find_invalid_override(&self) -> Option<String> {
+        self.overrides.iter().find_map(|text| match text.split_once('=') {
+            Some((key, value)) if is_secret_override(key, value) => Some(format!(
+                "--set would write a secret to the file; export it as a variable, and use --set '{key}=${{env:NAME}}'"
+            )),
+            Some((key, _)) if !key.trim().is_empty() => None,
+            _ => Some("--set requires KEY=VALUE".to_owned()),
+        })
+    }
+
+    /// Sets the topic or exchange, and the other options, that the command line names.
+    pub(super) fn apply_flags(&self, draft: &mut ConfigDraft) {
         let entity = self.destination().entity();
         let chosen = self.topic.as_deref().or(entity);
         if let Some((name, topic)) = chosen.zip(draft.find_mut(MessageOptions::TOPIC)) {
@@ -56,14 +68,26 @@ impl InitArgs {
         if let Some((name, exchange)) = chosen.zip(draft.find_mut(MessageOptions::EXCHANGE)) {
             *exchange = choose_exchange(name);
         }
+
+        for (key, value) in self
+            .overrides
+            .iter()
+            .filter_map(|text| text.split_once('='))
+        {
+            let chosen = Setting::new(key.trim(), value).based_on(Basis::Chosen);
+            match draft.find_mut(key.trim()) {
+                Some(setting) => *setting = chosen,
+                None => draft.0.push(chosen),
+            }
+        }
     }
 
-    /// Applies `--topic`, asks all questions on a terminal, and writes the draft.
+    /// Applies the flags, asks all questions on a terminal, and writes the draft.
     pub(super) fn complete_and_write(
         &self,
         draft: &mut ConfigDraft,
     ) -> Result<Vec<(usize, Setting)>, Exit> {
-        self.apply_topic(draft);
+        self.apply_flags(draft);
         ask(draft, |_| true)?;
         self.write_draft(draft)
     }

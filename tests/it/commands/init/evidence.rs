@@ -6,7 +6,9 @@ use super::NewUser;
 use super::questions::{assert_lines, database_with};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::CommandOutput;
+use crate::support::secured_kafka::Listener;
 use crate::support::service_bus::MockServiceBus;
+use crate::support::services::DedicatedKafka;
 use crate::support::{eventually, topic};
 
 /// Creates a table whose rows have all been delivered. Their types start with the database's name.
@@ -139,4 +141,55 @@ async fn near_matches_are_named_if_no_table_is_found() {
     let init = NewUser::new(&database).init_with("--delete-delivered");
     init.assert_exit(0, &["among public.events", "--table"]);
     assert!(!init.stdout.contains("slot"), "{init}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offered_answers_and_a_login_give_a_safe_file() {
+    let kafka = DedicatedKafka::shared_secured();
+    let database = database_with(
+        "CREATE TABLE outbox (id serial PRIMARY KEY, payload jsonb, message_status int NOT NULL);
+         INSERT INTO outbox SELECT n, jsonb_build_object(current_database(), n), 2 - n / 3
+         FROM generate_series(1, 4) AS n",
+    )
+    .await;
+    let name = &database.name;
+    topic::create(&kafka.address(), name, 1).await;
+    for number in 1..=2 {
+        let payload = format!(r#"{{"{name}": {number}}}"#);
+        topic::write_record(
+            &kafka.address(),
+            BaseRecord::<str, str>::to(name).payload(payload.as_str()),
+        );
+    }
+
+    let user = NewUser::new(&database).with_brokers(kafka.secured_address(Listener::Password));
+    let secrets = user.directory.join("secrets");
+    std::fs::write(&secrets, "right=S3cr3t-2\nwrong=other").expect("the file is written");
+    let reference = |name: &str| format!("${{file:{}:{name}}}", secrets.display());
+    let init = |password: &str| {
+        user.init_with(&format!(
+            "--read-records --set=producer.override.{{security.protocol=SASL_PLAINTEXT,sasl.mechanism=PLAIN,\
+             sasl.username=v-2,sasl.password='{password}'}} \
+             --set=outboxd.poll.{{pending='message_status = 1',on.delivered='message_status = 2'}}"
+        ))
+    };
+    for (password, code) in [("S3cr3t-2".to_owned(), 2), (reference("wrong"), 1)] {
+        let refused = init(&password);
+        assert!(refused.code == code && !user.file().exists(), "{refused}");
+        assert!(!refused.stderr.contains("S3cr3t"), "{refused}");
+    }
+    init(&reference("right")).assert_exit(0, &["key    evidence  none"]);
+
+    let mut setup = user.setup();
+    setup.arguments.clear();
+    let adopt = setup.run_command("adopt", &[]);
+    adopt.assert_exit(
+        0,
+        &[
+            "Before you switch:",
+            "CREATE INDEX",
+            "matches both",
+            "share a key",
+        ],
+    );
 }
