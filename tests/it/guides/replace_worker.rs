@@ -58,6 +58,11 @@ async fn worker_is_replaced_and_restored_without_loss_or_duplicates() {
     }
     guide.run_through("outboxd adopt").await;
 
+    // The record of this row has expired.
+    let history = "INSERT INTO outbox_events (order_id, payload, status, created_at)
+                   VALUES (0, '{}', 'SENT', now() - interval '1 year')";
+    database.execute(history).await;
+    guide.run_through("SWITCHED_AT=").await;
     run_worker(&database, &topic).await;
     write_events(&database, 6, 8).await;
     guide.run_through("outboxd run").await;
