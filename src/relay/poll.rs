@@ -8,6 +8,7 @@
 //! - `lifecycle` runs one instance through its sessions and producers.
 //! - `poll_loop` reads, sends and marks rows during one session.
 //! - `table` holds the state of one table, and `backoff` schedules its reads.
+//! - `pace` spaces reads and all other repeated queries by their cost.
 //! - `unmarked` tracks the rows between their read and their mark, and `marking` writes the marks.
 //!
 //! Rows that cannot proceed:
@@ -46,6 +47,7 @@ mod held_topics;
 mod lifecycle;
 mod marking;
 mod outboxes;
+mod pace;
 mod peek;
 mod poll_loop;
 mod refused_marks;

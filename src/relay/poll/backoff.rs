@@ -15,6 +15,8 @@ pub(super) struct PollBackoff {
     /// unnecessary.
     is_notified: bool,
     next: Instant,
+    /// The end of the pause for the last poll's cost, which a notification does not shorten.
+    paused_until: Instant,
 }
 
 impl PollBackoff {
@@ -28,6 +30,7 @@ impl PollBackoff {
             last_row_at: now,
             is_notified: false,
             next: now,
+            paused_until: now,
         }
     }
 
@@ -41,10 +44,16 @@ impl PollBackoff {
         self.last_row_at
     }
 
-    /// Schedules an immediate poll after a notification of new rows.
+    /// Schedules the earliest possible poll after a notification of new rows.
     pub(super) fn on_notified(&mut self, now: Instant) {
         self.is_notified = true;
-        self.on_released(now);
+        self.on_released(now.max(self.paused_until));
+    }
+
+    /// Postpones the next poll for new rows until this time at least.
+    pub(super) fn pause_until(&mut self, end: Instant) {
+        self.paused_until = end;
+        self.next = self.next.max(end);
     }
 
     /// Schedules an immediate poll for rows that were excluded until now.
@@ -77,6 +86,7 @@ impl PollBackoff {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::relay::poll::pace::Pace;
 
     #[test]
     fn poll_interval_grows_with_idle_time() {
@@ -96,6 +106,37 @@ mod tests {
         assert!(backoff.next() <= after(1005));
         backoff.on_notified(after(1001));
         assert_eq!(backoff.next(), after(1001));
+    }
+
+    #[test]
+    fn polls_take_a_bounded_share_of_the_time_at_one_event_a_second() {
+        const PERIOD: Duration = Duration::from_secs(600);
+        for millis in [1, 4, 5, 6, 8, 12, 30, 400, 2000] {
+            for is_notified in [false, true] {
+                let cost = Duration::from_millis(millis);
+                let start = Instant::now();
+                let mut backoff =
+                    PollBackoff::new(Duration::from_millis(25), Duration::from_secs(5), start);
+                let mut pace = Pace::POLLS;
+                let mut next_event = start;
+                let mut work = Duration::ZERO;
+
+                while backoff.next() < start + PERIOD {
+                    let started = backoff.next();
+                    let ended = started + cost;
+                    pace.record(started, ended, Duration::ZERO);
+                    backoff.on_polled(next_event <= started, false, ended);
+                    backoff.pause_until(ended + pace.pause());
+                    work += cost;
+
+                    next_event = start + Duration::from_secs((started - start).as_secs() + 1);
+                    if is_notified {
+                        backoff.on_notified(next_event);
+                    }
+                }
+                assert!(work < PERIOD * 9 / 100, "{millis} ms: {work:?}");
+            }
+        }
     }
 
     /// Compares the figure reported by `check` and the manual with a simulated idle hour.

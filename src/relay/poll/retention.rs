@@ -5,6 +5,7 @@
 use std::time::{Duration, Instant};
 
 use super::outboxes::PollPlanner;
+use super::pace::Pace;
 use crate::clock;
 use crate::config::{PollConfig, Settings};
 use crate::model::finding::{Finding, Severity};
@@ -12,6 +13,7 @@ use crate::model::{ErrorClass, advice, quantity, scale_interval};
 use crate::ops::QueueMetrics;
 use crate::relay::error::Failure;
 use crate::source::DatabaseError;
+use crate::source::advisory::QueryError;
 use crate::source::poll::interface::PollSession;
 use crate::source::poll::{Keep, Purge, PurgedPage, RowId, TableMapping};
 
@@ -33,6 +35,9 @@ pub(super) struct Retention {
     expired_count: Option<u64>,
     /// The row after which the next page starts.
     resume_after: Option<RowId>,
+    /// Whether the current pass has found an expired row.
+    has_work: bool,
+    pace: Pace,
     next_run: Instant,
 }
 
@@ -42,6 +47,8 @@ impl Retention {
             is_configured: config.is_set(KEEP_DAYS),
             expired_count: Some(0),
             resume_after: None,
+            has_work: false,
+            pace: Pace::UPKEEP,
             next_run: now,
         }
     }
@@ -57,20 +64,30 @@ impl Retention {
         session: &dyn PollSession,
         table: &TableMapping,
         metrics: &QueueMetrics,
+        round_trip: Duration,
     ) -> Result<(), Failure> {
         let started = clock::now();
+        let mut network_time = Duration::ZERO;
         while started >= self.next_run {
             if clock::elapsed(started) >= TIME_SLICE {
                 self.next_run = started + clock::elapsed(started) * DUTY_CYCLE_DIVISOR;
+                if !self.has_work {
+                    self.pace.record(started, clock::now(), network_time);
+                    self.next_run += self.pace.pause();
+                    // Such a pass can take long, which does not mean that cleanup has fallen behind.
+                    metrics.record_cleanup(clock::wall_time());
+                }
                 break;
             }
+
+            network_time = network_time.saturating_add(round_trip);
             let purge = match self.expired_count {
                 Some(_) => Purge::Count,
                 None => Purge::Delete,
             };
             let PurgedPage { resume_after, rows } =
                 match self.purge_page(session, table, purge).await {
-                    Err(error) if error.class() == ErrorClass::Fatal => {
+                    Err(error) if error.is_refusal() || error.class() == ErrorClass::Fatal => {
                         tracing::warn!(
                             "Could not delete old rows from {}: {error}. Delivery is not affected.",
                             table.name()
@@ -80,12 +97,15 @@ impl Retention {
                     }
                     page => page?,
                 };
+
             match &mut self.expired_count {
                 Some(expired_count) => *expired_count += rows,
                 None => metrics.record_deleted(rows),
             }
+            self.has_work |= rows > 0;
             self.resume_after = resume_after;
             if self.resume_after.is_none() && !self.log_expired_rows(table) {
+                self.has_work = false;
                 metrics.record_cleanup(clock::wall_time());
                 self.next_run = started + scale_interval(INTERVAL);
             }

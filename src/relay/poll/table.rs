@@ -1,42 +1,47 @@
 //! The state that an instance keeps for each polled table.
 //!
-//! `failures` handles the rows that make a query fail, and `blockers` names the rows that hold back
-//! others.
+//! `failures` handles the rows that make a query fail, `blockers` names the rows that hold back
+//! others, and `reports` counts the undelivered ones.
 
 mod blockers;
 mod failures;
+mod reports;
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::backlog::dead_rows_finding;
+use parking_lot::Mutex;
+
 use super::backoff::PollBackoff;
 use super::blocked::{BlockedRows, max_dead_keys};
 use super::count_log::CountLog;
 use super::doubts::{DefaultMark, StoppedRow};
 use super::held_topics::HeldTopics;
 use super::marking::MarkOutcome;
+use super::pace::Pace;
 use super::refused_marks::{LOCK_GRACE_PERIOD, SentRow};
 use super::retention::Retention;
 use super::retry_scan::SLICE_ROWS;
-use super::stranded::{SearchBudget, StrandedWatch};
+use super::stranded::StrandedWatch;
 use super::unmarked::UnmarkedRows;
 use crate::clock;
-use crate::config::{Instances, OnRefusal, PoisonPolicy, PollConfig, Polling};
+use crate::config::{Instances, OnRefusal, PoisonPolicy, PollConfig};
 use crate::convert;
-use crate::model::{Cause, Problem, RelationId, Timestamp, quantity, scale_interval};
+use crate::model::{Problem, RelationId, Timestamp, quantity, scale_interval};
 use crate::ops::QueueMetrics;
 use crate::relay::error::Failure;
-use crate::source::DatabaseError;
 use crate::source::poll::interface::PollSession;
 use crate::source::poll::{
-    Backlog, Batch, Cursor, PolledRow, ReadRequest, RowHandle, RowSet, Share, TableMapping,
+    Batch, Cursor, PolledRow, ReadRequest, RowHandle, RowSet, Share, TableMapping,
 };
 use crate::source::table::FetchSize;
 use failures::Hold;
 
-/// The interval between full rescans, which find rows that were fixed or committed very late.
+/// The size from which a batch is a backlog, even if it is not full.
+pub(super) const MIN_BACKLOG_ROWS: usize = 100;
+/// The shortest interval between full rescans, which find rows that were fixed or committed very late.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest time for which rows that were never tried postpone all retries.
 const MAX_RETRY_POSTPONEMENT: Duration = Duration::from_secs(30);
@@ -72,6 +77,19 @@ pub(super) struct PolledTable {
     /// Whether this process has marked any row of the table.
     pub(super) has_marked: bool,
 
+    // Cost
+    /// The part of a query's duration that is no work for the server.
+    pub(super) round_trip: Duration,
+    polls: Pace,
+    counts: Pace,
+    /// Whether the last read has left rows in the table. That is assumed before the first.
+    has_backlog: bool,
+    /// Whether the last count has succeeded.
+    is_counted: bool,
+    /// Whether the next count is needed whatever it costs.
+    must_count: bool,
+    next_explanation: Instant,
+
     // Rows that cannot be sent
     pub(super) blocked: BlockedRows,
     /// The last time at which blocked rows were released for a retry, or could have been.
@@ -92,6 +110,8 @@ pub(super) struct PolledTable {
     retention: Retention,
     stranded: StrandedWatch,
     dead_log: CountLog,
+    /// The number of consecutive refusals of each query that only gives advice.
+    refusals: Mutex<HashMap<&'static str, u64>>,
     /// The first dead rows.
     named_dead_rows: Vec<Problem>,
 }
@@ -103,7 +123,6 @@ impl PolledTable {
         share: Option<Share>,
         config: PollConfig<'_>,
         metrics: QueueMetrics,
-        search_budget: SearchBudget,
     ) -> Self {
         let polling = config.polling;
         let now = clock::now();
@@ -129,12 +148,20 @@ impl PolledTable {
                 && matches!(config.common.poison, PoisonPolicy::Stop),
             are_failures_current: false,
             has_marked: false,
+            round_trip: Duration::ZERO,
+            polls: Pace::POLLS,
+            counts: Pace::UPKEEP,
+            has_backlog: true,
+            is_counted: false,
+            must_count: false,
+            next_explanation: now,
+            refusals: Mutex::default(),
             default_mark: match polling.instances {
                 Instances::Single => DefaultMark::Unexamined,
                 Instances::Keys | Instances::Any => DefaultMark::Trusted,
             },
             retention: Retention::new(config.common, now),
-            stranded: StrandedWatch::new(search_budget, now),
+            stranded: StrandedWatch::new(now),
             dead_log: CountLog::default(),
             named_dead_rows: Vec::new(),
         }
@@ -265,7 +292,7 @@ impl PolledTable {
             self.hold.as_ref().and_then(Hold::next_attempt),
             self.is_readable().then(|| self.backoff.next()),
             Some(self.retention.next_run()),
-            Some(self.stranded.next_run()),
+            Some(self.stranded.next_run),
         ];
         times.into_iter().flatten()
     }
@@ -310,7 +337,7 @@ impl PolledTable {
         self.metrics.record_read(clock::elapsed(started));
         self.hold = None;
 
-        let rows = self.on_read(batch);
+        let rows = self.on_read(batch, started);
         self.confirm_failures(session, rows).await
     }
 
@@ -327,7 +354,7 @@ impl PolledTable {
     }
 
     /// Schedules the next read, and returns the rows to send.
-    fn on_read(&mut self, batch: Batch) -> Vec<PolledRow> {
+    fn on_read(&mut self, batch: Batch, started: Instant) -> Vec<PolledRow> {
         let Batch::Rows { mut rows, has_more } = batch else {
             self.is_stale = true;
             return Vec::new();
@@ -353,10 +380,28 @@ impl PolledTable {
         self.has_reached_end = !has_more && !is_stopped && !self.blocked.is_retrying();
         self.blocked.on_read(had_rows, has_more || is_stopped);
 
+        // The duration of a large read shows the work on its rows, and not that of finding them.
+        self.has_backlog = has_more && !is_stopped;
+        let mut pause = Duration::ZERO;
+        if !self.has_backlog && rows.len() < MIN_BACKLOG_ROWS {
+            self.polls.record(started, now, self.round_trip);
+            pause = self.poll_pause();
+        }
+
         let is_active = had_rows && !self.stopped_row.is_reported();
-        self.backoff
-            .on_polled(is_active, has_more && !is_stopped, now);
+        self.backoff.on_polled(is_active, self.has_backlog, now);
+        self.backoff.pause_until(now + pause);
         rows
+    }
+
+    /// Returns the pause for the cost of a poll. Payloads, marks and further round trips also make a
+    /// read slow. A count finds the same rows without those, so a poll never waits longer than it.
+    fn poll_pause(&self) -> Duration {
+        if self.is_counted {
+            self.polls.pause().min(self.counts.pause())
+        } else {
+            self.polls.pause()
+        }
     }
 
     /// Records that these rows have been marked, unless another session has changed them.
@@ -364,6 +409,7 @@ impl PolledTable {
         let missing = (rows.len() as u64).saturating_sub(outcome.count);
         self.is_stale |= missing > 0;
         self.has_marked |= outcome.count > 0;
+        self.stranded.new_rows += outcome.count;
 
         // After a failed statement the count can be too low, so it proves no change by others.
         let unmatched = if outcome.was_repeated { 0 } else { missing };
@@ -382,89 +428,19 @@ impl PolledTable {
         }
     }
 
-    /// Refreshes the backlog metrics, and returns the number of dead rows.
-    pub(super) async fn measure_backlog(
-        &self,
-        session: &dyn PollSession,
-    ) -> Result<u64, DatabaseError> {
-        let Backlog {
-            pending,
-            dead,
-            oldest,
-        } = session.backlog(&self.mapping).await?;
-
-        self.metrics.set_undated(!self.mapping.has_creation_time());
-        self.metrics
-            .set_backlog(pending, dead, oldest, !self.share.is_empty());
-        self.metrics.set_rejected_rows(self.blocked.count());
-        self.metrics
-            .set_default_mark(self.mapping.has_default_mark());
-        Ok(dead)
-    }
-
-    /// Refreshes the metrics of all undelivered rows, and logs the dead ones.
-    pub(super) async fn report_rows(
-        &mut self,
-        session: &dyn PollSession,
-        polling: &Polling,
-    ) -> Result<(), Failure> {
-        let count = self.measure_backlog(session).await;
-        let Some(dead) = self.isolate_failure(session, count).await? else {
-            self.metrics.clear_backlog();
-            return Ok(());
-        };
-
-        let finding = dead_rows_finding(&self.mapping, dead, polling);
-        self.dead_log.report(self.mapping.name(), "dead", finding);
-        if dead == 0 {
-            self.named_dead_rows.clear();
-        } else {
-            self.name_dead_rows(session).await?;
-        }
-
-        if self.share.is_empty() {
-            self.stranded.reset(clock::now());
-        }
-        self.record_stranded_rows();
-        Ok(())
-    }
-
-    fn record_stranded_rows(&mut self) {
-        let rows = self.stranded.rows();
-        self.metrics
-            .set_stranded_rows(rows.count, &rows.by_state, rows.is_partial);
-    }
-
-    /// Checks whether rows are waiting for another instance that has stopped working.
-    pub(super) async fn check_other_instances(
-        &mut self,
-        session: &dyn PollSession,
-    ) -> Result<(), Failure> {
-        let detail = session.find_frozen_instance(&self.mapping).await?;
-        self.frozen_instance = detail.map(|detail| Problem::new(Cause::InstanceFrozen, detail));
-        Ok(())
-    }
-
-    /// Checks whether the mark's default keeps new rows from being sent.
-    pub(super) async fn check_default_mark(
-        &mut self,
-        session: &dyn PollSession,
-    ) -> Result<(), Failure> {
-        if !self.share.is_empty() {
-            let result = self.default_mark.examine(session, &self.mapping).await;
-            self.tolerate_row_failure(session, result).await?;
-        }
-        Ok(())
-    }
-
-    /// Continues the search for stranded rows and the deletion of expired ones, if they are due.
+    /// Searches for stranded rows and deletes expired ones, if that is due.
     pub(super) async fn maintain(&mut self, session: &dyn PollSession) -> Result<(), Failure> {
-        if clock::now() >= self.stranded.next_run() {
-            self.stranded.run(session, &self.mapping).await?;
-            self.record_stranded_rows();
+        if !self.has_backlog {
+            if clock::now() >= self.stranded.next_run {
+                let search = self.stranded.run(session, &self.mapping, self.round_trip);
+                search.await?;
+                self.record_stranded_rows();
+            }
+            self.explain_pause(session).await?;
         }
+
         self.retention
-            .run(session, &self.mapping, &self.metrics)
+            .run(session, &self.mapping, &self.metrics, self.round_trip)
             .await
     }
 
@@ -500,7 +476,7 @@ impl PolledTable {
                 is_released |= self.blocked.set_dead_keys(keys);
             }
             self.cursor.rewind();
-            self.next_sweep = now + scale_interval(SWEEP_INTERVAL);
+            self.next_sweep = now + self.sweep_interval();
         }
 
         if is_released {
@@ -550,6 +526,7 @@ impl PolledTable {
             return;
         }
 
+        self.must_count = true;
         if is_publishing && self.mapping.cleans_up() {
             self.metrics.record_cleanup(clock::wall_time());
         } else {

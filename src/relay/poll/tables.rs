@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::event_columns::FirstColumns;
 use super::outboxes::PollPlanner;
-use super::stranded::SearchBudget;
+use super::pace::Pace;
 use super::table::PolledTable;
 use super::table_guard::TableGuard;
 use super::unmarked::UnmarkedRows;
@@ -28,7 +28,6 @@ pub(super) struct PolledTables {
     pub(super) unmarked: UnmarkedRows,
     /// The warnings and errors of the last inspection, which are logged only when they appear.
     reported: Vec<Finding>,
-    search_budget: SearchBudget,
     first_columns: FirstColumns,
 }
 
@@ -39,6 +38,8 @@ pub(super) struct CatalogWatch {
     problem: Option<Problem>,
     inspected_at: Instant,
     checked_at: Instant,
+    pace: Pace,
+    pub(super) round_trip: Duration,
 }
 
 impl CatalogWatch {
@@ -47,15 +48,21 @@ impl CatalogWatch {
     }
 
     pub(super) fn next_check(&self, activity: Activity) -> Instant {
-        self.checked_at + activity.catalog_interval()
+        self.checked_at + activity.catalog_interval().max(self.pace.pause())
     }
 
     /// Returns whether the tables must be inspected again.
     pub(super) async fn is_outdated(&mut self, session: &dyn PollSession) -> Result<bool, Failure> {
         self.checked_at = clock::now();
         let is_retry_due = clock::elapsed(self.inspected_at) >= scale_interval(PROBLEM_INTERVAL);
-        Ok(self.problem.is_some() && is_retry_due
-            || session.catalog_version().await? != self.version)
+        if self.problem.is_some() && is_retry_due {
+            return Ok(true);
+        }
+
+        let version = session.catalog_version().await?;
+        self.pace
+            .record(self.checked_at, clock::now(), self.round_trip);
+        Ok(version != self.version)
     }
 }
 
@@ -116,8 +123,7 @@ impl PolledTables {
                 .iter()
                 .position(|it| it.id() == mapping.relation().id);
             let predecessor = position.map(|position| previous.swap_remove(position));
-            let mut table =
-                PolledTable::new(mapping, share, config, metrics, self.search_budget.clone());
+            let mut table = PolledTable::new(mapping, share, config, metrics);
             if predecessor.is_some_and(|it| table.inherit(it, context.is_same_session)) {
                 valid_rows.push(table.id());
             }
@@ -141,6 +147,8 @@ impl PolledTables {
             problem,
             inspected_at: now,
             checked_at: now,
+            pace: Pace::CATALOG,
+            round_trip: Duration::ZERO,
         };
         Ok((watch, planner.translator))
     }

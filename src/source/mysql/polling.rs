@@ -218,6 +218,11 @@ impl PollSession for Session {
         Ok(self.database.unlock_rows().await?)
     }
 
+    async fn ping(&self) -> Result<bool> {
+        self.database.connection.ping().await?;
+        Ok(true)
+    }
+
     async fn backlog(&self, table: &TableMapping) -> Result<Backlog> {
         Ok(backlog::count(&self.database, table).await?)
     }

@@ -215,6 +215,13 @@ pub(crate) trait PollSession: Send + Sync {
         pending().await
     }
 
+    /// Makes a request that costs the server nothing and keeps the claims alive, so that the caller
+    /// can tell the network's time from the server's. Returns `false` without a request if a
+    /// duration says nothing about the cost, in which case the source must pace itself.
+    async fn ping(&self) -> Result<bool> {
+        Ok(false)
+    }
+
     /// Returns whether the connection is known to be closed, without sending a request.
     fn is_closed(&self) -> bool {
         false
@@ -301,7 +308,7 @@ pub(crate) trait PollSession: Send + Sync {
     ) -> Result<StrandedPage>;
 
     /// Counts all stranded rows without reading the delivered ones. Returns `None` if no index allows
-    /// that. It can take seconds, so a running instance reads pages instead.
+    /// that, unless each poll reads them too.
     async fn seek_stranded_rows(&self, _table: &TableMapping) -> Result<Option<StrandedRows>> {
         Ok(None)
     }

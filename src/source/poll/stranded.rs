@@ -92,8 +92,7 @@ impl StrandedRows {
             return self.is_partial.then(|| Finding::warning(
                 format!("It is unknown whether table {name} has stranded rows: the search was partial, and found none."),
                 advice(
-                    "in a SQL table, create an index of all rows on the column that records delivery; or see the \
-                     metric outboxd_stranded_rows, for which outboxd run searches SQL tables completely",
+                    "in a SQL table, create an index of all rows on the column that records delivery",
                 ),
             ));
         }
@@ -142,12 +141,12 @@ impl fmt::Display for StrandedRows {
 /// The result of examining one page of a table.
 #[derive(Default)]
 pub struct StrandedPage {
-    pub(in crate::source) rows: StrandedRows,
+    pub(crate) rows: StrandedRows,
     /// The position of the next page, in the source's own terms, unless this is the last.
-    pub(in crate::source) next: Option<RowId>,
+    pub(crate) next: Option<RowId>,
 }
 
-/// One pass over a table.
+/// A command's pass over a table.
 pub(crate) struct StrandedScan {
     /// The rows found so far.
     pub(crate) rows: StrandedRows,
@@ -161,9 +160,9 @@ pub(crate) struct StrandedScan {
 impl StrandedScan {
     /// The duration to which the size of pages is adjusted.
     const PAGE_TIME: Duration = Duration::from_millis(10);
-    pub(crate) const SLOW_PAGE_TIME: Duration = Duration::from_millis(500);
+    const SLOW_PAGE_TIME: Duration = Duration::from_millis(500);
     const MAX_SLOW_PAGES: u32 = 3;
-    const MAX_SCALE: u32 = 16;
+    pub(crate) const MAX_SCALE: u32 = 16;
 
     pub(crate) fn new() -> Self {
         Self {
@@ -193,7 +192,7 @@ impl StrandedScan {
     }
 
     /// Examines the next page, and returns whether it was the last.
-    pub(crate) async fn advance(
+    async fn advance(
         &mut self,
         session: &dyn PollSession,
         table: &TableMapping,

@@ -377,6 +377,14 @@ impl PollSession for Session {
         Ok(unlock_rows(&self.database).await?)
     }
 
+    async fn ping(&self) -> Result<bool> {
+        self.keep_alive().await?;
+        self.database
+            .query_text_rows("measuring the round trip", "SELECT 1")
+            .await?;
+        Ok(true)
+    }
+
     async fn backlog(&self, table: &TableMapping) -> Result<Backlog> {
         self.keep_alive().await?;
         Ok(table.backlog(&self.database).await?)

@@ -43,9 +43,13 @@ pub(super) const SQL_SESSION: &[Setting<'_>] = &[
 ];
 
 /// Settings for polling with many short statements. Indexes are used regardless of statistics.
-/// Commits are asynchronous, because a lost mark only causes a duplicate.
-pub(super) const POLLING: &[Setting<'_>] =
-    &[("synchronous_commit", "off"), ("enable_seqscan", "off")];
+/// Commits are asynchronous, because a lost mark only causes a duplicate. Parallel workers would
+/// make a statement cost more than its duration, by which it is paced.
+pub(super) const POLLING: &[Setting<'_>] = &[
+    ("synchronous_commit", "off"),
+    ("enable_seqscan", "off"),
+    ("max_parallel_workers_per_gather", "0"),
+];
 
 /// Makes the server detect a lost client quickly.
 pub(super) const FAST_KEEPALIVE: &[Setting<'_>] = &[

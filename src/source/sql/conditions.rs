@@ -235,12 +235,6 @@ impl<'t> QueueSql<'t> {
         ))
     }
 
-    /// Returns the condition for stranded rows, or `None` if there can be none.
-    pub(in crate::source) fn stranded_condition(&self) -> Option<String> {
-        let is_accounted = self.render(&self.mapping.accounted_condition()?);
-        Some(self.dialect.is_not_true(&is_accounted))
-    }
-
     pub(in crate::source) fn delivered_rows(&self) -> RowCondition {
         RowCondition::Delivered(DeliveredRows(self.delivered_condition()))
     }

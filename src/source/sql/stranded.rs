@@ -3,11 +3,31 @@
 use std::time::Duration;
 
 use super::{QueueSql, TextRow};
+use crate::model::MappingOptions;
 use crate::source::poll::{SqlCondition, StrandedRows};
 
 /// With this many unmarked rows or states, the table is read in pages instead.
 const MAX_ROWS: usize = 500_000;
 const MAX_GROUPS: usize = 100;
+
+impl QueueSql<'_> {
+    /// Returns the condition for stranded rows, or `None` if there can be none.
+    pub(in crate::source) fn stranded_condition(&self) -> Option<String> {
+        let accounted = self.mapping.accounted_condition()?;
+
+        if let Some((column, None)) = find_mark(&accounted)
+            && let Some(pending) = self.mapping.states.predicate(MappingOptions::PENDING)
+            && self.mapping.due.is_none()
+        {
+            let is_pending =
+                |name: &str| format!("{name} IS NULL").eq_ignore_ascii_case(pending.text());
+            if is_pending(column) || is_pending(&self.dialect.quote(column)) {
+                return None;
+            }
+        }
+        Some(self.dialect.is_not_true(&self.render(&accounted)))
+    }
+}
 
 /// A search of the rows that lack the mark. The database supplies the condition for them, in the form
 /// for which it uses an index.

@@ -286,6 +286,14 @@ impl PollSession for Session {
         Ok(self.database.release_rows().await?)
     }
 
+    async fn ping(&self) -> Result<bool> {
+        self.database.signal_liveness().await?;
+        self.database
+            .fetch("measuring the round trip", "SELECT 1")
+            .await?;
+        Ok(true)
+    }
+
     async fn backlog(&self, table: &TableMapping) -> Result<Backlog> {
         // This is the only request while the loop waits for a broker.
         self.database.signal_liveness().await?;

@@ -442,3 +442,29 @@ async fn check_warns_of_tied_times_with_random_ids() {
         check.assert_exit(0, &[&warning, &format!("All rows of one {period}")]);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_stranded_row_is_found_under_a_random_key() {
+    for index in ["", ", INDEX (status, created_at)"] {
+        let ddl = format!(
+            "CREATE TABLE outbox (id char(32) PRIMARY KEY, {EVENT}, status varchar(9) NOT NULL DEFAULT 'NEW',
+                 created_at datetime(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6){index});
+             INSERT INTO outbox (id, status)
+             WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 500)
+             SELECT MD5(n), 'SENT' FROM numbers"
+        );
+        let mut table = Polled::create(&Server::mariadb(), &ddl).await;
+        table.set("pending", "status = 'NEW'");
+        table.set("on.delivered", "status = 'SENT'");
+        table.setup.use_small_limits();
+        let outboxd = table.setup.spawn();
+        let series = format!(r#"outboxd_stranded_rows,table="{}.outbox""#, table.name);
+        let has_count =
+            async |rows: f64| (outboxd.metric(&series).await == Some(rows)).then_some(());
+        eventually("no row is stranded", async || has_count(0.0).await).await;
+
+        let insert = "INSERT INTO outbox (id, status) VALUES ('0', 'FAILED')";
+        table.execute(insert).await;
+        eventually("the row is found", async || has_count(1.0).await).await;
+    }
+}

@@ -1,6 +1,7 @@
 //! Polled tables whose identity, order and row states are configured.
 
 mod commands;
+mod cost;
 mod delivery;
 mod rejections;
 mod stranded;

@@ -9,8 +9,9 @@ use crate::relay::delivery::exactly_once::RowJournal;
 use crate::relay::error::Failure;
 use crate::relay::poll::table::PolledTable;
 use crate::relay::poll::upkeep::Activity;
+use crate::source::advisory::QueryError;
 
-/// The interval between refreshes of the backlog metrics.
+/// The shortest interval between refreshes of the backlog metrics.
 pub(super) const METRICS_INTERVAL: Duration = Duration::from_secs(10);
 
 impl PollLoop<'_, '_> {
@@ -67,13 +68,23 @@ impl PollLoop<'_, '_> {
     /// Refreshes the backlog and request charge metrics, and the problems that need a query.
     pub(super) async fn refresh_metrics(&mut self) -> Result<(), Failure> {
         let timeout = self.session.stall_timeout();
+        let started = clock::now();
+        let ping = self.health.watch_stall(timeout, self.session.ping()).await;
+        let mut round_trip = clock::elapsed(started);
+        let holds_locks = self.marking.holds_locks();
+        match ping {
+            Err(error) if !error.is_refusal() => return Err(error.into()),
+            // A refusal takes a round trip too, but it aborts a transaction.
+            Err(_) if holds_locks => self.session.unlock_rows().await?,
+            Ok(false) => round_trip = Duration::MAX,
+            _ => {}
+        }
+
+        self.catalog.round_trip = round_trip;
         for table in self.tables.iter_mut() {
-            let measure = async {
-                table.report_rows(self.session, self.polling).await?;
-                table.check_default_mark(self.session).await?;
-                table.check_other_instances(self.session).await
-            };
-            self.health.watch_stall(timeout, measure).await?;
+            table.round_trip = round_trip;
+            let report = Box::pin(table.report(self.session, self.polling, holds_locks));
+            self.health.watch_stall(timeout, report).await?;
         }
         self.report_blocking_rows();
 

@@ -15,15 +15,13 @@ use crate::relay::delivery::{BrokerWait, CheckedWait, Checkpoint, Sent};
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::{EventSender, event_from_row};
 use crate::relay::poll::first_delivery::FirstDelivery;
-use crate::relay::poll::table::PolledTable;
+use crate::relay::poll::table::{MIN_BACKLOG_ROWS, PolledTable};
 use crate::sink::SinkError;
 use crate::source::poll::PolledRow;
 use crate::translate::{Event, Position, TranslationFailure};
 
 /// The log target under which each sent event is logged at debug level.
 const SENT_LOG_TARGET: &str = "outboxd::sent";
-/// The size from which a batch is gathered and sent as a whole.
-const MIN_BACKLOG_ROWS: usize = 100;
 
 impl PollLoop<'_, '_> {
     /// Reads as many pending rows as the producer has capacity for, and sends them.
@@ -148,10 +146,10 @@ impl PollLoop<'_, '_> {
             interval: scale_interval(METRICS_INTERVAL),
             check: async |oldest| {
                 for table in self.tables.iter().chain([&*table]) {
-                    let count = table.measure_backlog(self.session);
+                    let count = self.session.backlog(&table.mapping);
                     let count = self.status.alive_during(count).await;
                     // The next refresh of the metrics deals with a row that makes the count fail.
-                    table.tolerate_row_failure(self.session, count).await?;
+                    table.record_backlog(self.session, count).await?;
                 }
                 if self.marking.has_expired_locks(oldest, clock::now()) {
                     return Err(expired_locks());

@@ -24,7 +24,7 @@ impl PolledTable {
     ) -> Result<(), Failure> {
         let rows = name_dead_rows(session, &self.mapping).await;
         let mut rows = self
-            .tolerate_row_failure(session, rows)
+            .tolerate_refusal(session, "dead rows", rows)
             .await?
             .unwrap_or_default();
 
@@ -60,6 +60,7 @@ impl PolledTable {
         self.named_dead_rows.retain(|row| !is_event(row));
         self.hold = None;
         self.is_stale = true;
+        self.must_count = true;
         self.next_sweep = clock::now();
         Ok(())
     }

@@ -137,17 +137,7 @@ impl PolledTable {
         };
 
         let started = clock::now();
-        let mut is_masked = false;
-        if let Some(evaluator) = session.evaluator() {
-            let search = Arc::make_mut(&mut self.mapping).search_failing_rows(evaluator);
-            let search = Box::pin(search).await;
-            is_masked = self.tolerate_row_failure(session, search).await? == Some(true);
-        }
-
-        if is_masked {
-            self.are_failures_current = true;
-            self.restart(clock::now());
-        } else {
+        if !self.mask_failing_rows(session).await? {
             let detail = format!(
                 "{} cannot be polled, because a row that could not be singled out makes a query fail: {reason}. \
                  Check that outboxd.poll.pending and outboxd.poll.dead can be evaluated for every row, and the key \
@@ -162,8 +152,27 @@ impl PolledTable {
         Ok(None)
     }
 
+    /// Searches for the rows that make queries fail, and returns whether it has masked any.
+    pub(super) async fn mask_failing_rows(
+        &mut self,
+        session: &dyn PollSession,
+    ) -> Result<bool, Failure> {
+        let Some(evaluator) = session.evaluator() else {
+            return Ok(false);
+        };
+        let search = Arc::make_mut(&mut self.mapping).search_failing_rows(evaluator);
+        let search = Box::pin(search).await;
+
+        let is_masked = self.tolerate_row_failure(session, search).await? == Some(true);
+        if is_masked {
+            self.are_failures_current = true;
+            self.restart(clock::now());
+        }
+        Ok(is_masked)
+    }
+
     /// Returns the result of a query that delivery can do without, or `None` if a row has made it fail.
-    pub(in crate::relay::poll) async fn tolerate_row_failure<T>(
+    pub(super) async fn tolerate_row_failure<T>(
         &self,
         session: &dyn PollSession,
         result: Result<T, DatabaseError>,
@@ -191,7 +200,7 @@ impl PolledTable {
     }
 
     /// Ends the transaction that holds row locks, which a failed statement may have aborted.
-    async fn end_transaction(&self, session: &dyn PollSession) -> Result<(), Failure> {
+    pub(super) async fn end_transaction(&self, session: &dyn PollSession) -> Result<(), Failure> {
         if self.share.locks_rows() {
             session.unlock_rows().await?;
         }

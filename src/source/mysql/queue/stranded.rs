@@ -18,10 +18,16 @@ impl Database {
             return Ok(None);
         };
         let layout = self.layout(table)?;
-        let mut indexes = layout.indexes.iter();
-        let Some(index) = indexes.find(|index| index.columns.first() == Some(&search.column))
-        else {
-            return Ok(None);
+        let find_index = |is_first: &dyn Fn(&String) -> bool| {
+            let mut indexes = layout.indexes.iter();
+            indexes.find(|index| index.columns.first().is_some_and(is_first))
+        };
+        let is_scanned = find_index(&|column| table.decides_delivery(column)).is_none();
+        let source = match find_index(&|column| *column == search.column) {
+            Some(index) => format!("{} FORCE INDEX ({})", sql.table(), quote(&index.name)),
+            // No page has the newest rows, and each poll reads the whole table anyway.
+            None if is_scanned && !table.keys.is_numbered => sql.table(),
+            None => return Ok(None),
         };
 
         let data_type = layout.column(&search.column)?.data_type();
@@ -38,7 +44,6 @@ impl Database {
             _ => format!("{column} <> {mark}"),
         });
 
-        let source = format!("{} FORCE INDEX ({})", sql.table(), quote(&index.name));
         let query = search.query(&source, &is_unmarked);
         let query = self
             .connection

@@ -35,17 +35,26 @@ pub(in crate::source::postgres) struct MatchedTables {
     /// An array constant of their OIDs.
     ids: Option<String>,
     names: String,
+    /// The checksum of their definitions.
+    definitions: Option<String>,
+    /// The snapshot of the last check. While it is current, no transaction has committed.
+    snapshot: Option<String>,
 }
 
 impl MatchedTables {
     /// Returns a value that changes with the set of matching tables and with their definitions.
-    /// While no table is created, dropped or renamed, this takes one statement.
+    /// While no table is created, dropped or renamed, this takes one statement. While nothing is
+    /// committed, that reads no catalog.
     pub(in crate::source::postgres) async fn catalog_version(
         &mut self,
         database: &Database,
         selection: &TableSelection,
     ) -> Result<String, SourceError> {
-        let (names_checksum, mut definitions) = self.query_checksums(database).await?;
+        let [snapshot, names_checksum, mut definitions] = self.query_checksums(database).await?;
+        if self.snapshot.is_some() && snapshot == self.snapshot {
+            return Ok(self.version());
+        }
+
         if self.ids.is_none() || names_checksum != self.names_checksum {
             let mut tables = database.tables().await?;
             tables.retain(|table| selection.includes(&table.name).unwrap_or(true));
@@ -54,16 +63,25 @@ impl MatchedTables {
                 names_checksum,
                 ids: Some(array_literal(ids)),
                 names: tables.iter().map(|table| table.quoted()).collect(),
+                ..Self::default()
             };
-            definitions = self.query_checksums(database).await?.1;
+            [_, _, definitions] = self.query_checksums(database).await?;
         }
-        Ok(definitions.unwrap_or_default() + &self.names)
+
+        self.definitions = definitions;
+        self.snapshot = snapshot;
+        Ok(self.version())
     }
 
+    fn version(&self) -> String {
+        self.definitions.clone().unwrap_or_default() + &self.names
+    }
+
+    /// Returns the snapshot and, if it is new, the checksums of all names and of the definitions.
     async fn query_checksums(
         &self,
         database: &Database,
-    ) -> Result<(Option<String>, Option<String>), SourceError> {
+    ) -> Result<[Option<String>; 3], SourceError> {
         let versions = CATALOGS.map(|(catalog, column)| {
             format!(
                 "SELECT {column}, xmin FROM pg_catalog.{catalog} WHERE {column} = ANY ((SELECT ids FROM matched)::oid[])"
@@ -71,14 +89,17 @@ impl MatchedTables {
         });
         let sql = format!(
             "WITH matched (ids) AS (SELECT {}::oid[])
-             SELECT ({NAMES_CHECKSUM}), sum(pg_catalog.hashtextextended(id || ':' || version, 0))
-             FROM ({} UNION ALL {DATABASE_SETTINGS}) AS versions (id, version)",
+             SELECT snapshot, CASE WHEN is_new THEN ({NAMES_CHECKSUM}) END,
+                 CASE WHEN is_new THEN (SELECT sum(pg_catalog.hashtextextended(id || ':' || version, 0))
+                     FROM ({} UNION ALL {DATABASE_SETTINGS}) AS versions (id, version)) END
+             FROM (SELECT s::text, s::text <> {} FROM pg_catalog.pg_current_snapshot() s) AS latest (snapshot, is_new)",
             self.ids.as_deref().unwrap_or("'{}'"),
-            versions.join(" UNION ALL ")
+            versions.join(" UNION ALL "),
+escape_literal(self.snapshot.as_deref().unwrap_or_default())
         );
         let rows = database.query_text_rows(OPERATION, &sql).await?;
         let text = |index: usize| Some(rows.first()?.get(index)?.to_owned());
-        Ok((text(0), text(1)))
+        Ok([0, 1, 2].map(text))
     }
 }
 

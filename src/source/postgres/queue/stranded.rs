@@ -13,8 +13,10 @@ const OPERATION: &str = "counting stranded rows in the outbox table";
 /// The number of blocks in the smallest page, which partitions share.
 const PAGE_BLOCKS: i64 = 128;
 
-/// Returns the blocks of the table or its largest partition, and the number of partitions in use.
-const SIZE_QUERY: &str = "SELECT coalesce(max(size), 0) / pg_catalog.current_setting('block_size')::bigint, count(*)
+/// Returns the blocks of the table or its largest partition, those of the newest partition, and the
+/// number of partitions. Empty partitions are left out.
+const SIZE_QUERY: &str = "SELECT coalesce(max(size), 0) / pg_catalog.current_setting('block_size')::bigint,
+        coalesce((array_agg(size ORDER BY id DESC))[1], 0) / pg_catalog.current_setting('block_size')::bigint, count(*)
     FROM (SELECT $1::oid UNION SELECT relid::oid FROM pg_catalog.pg_partition_tree($1::oid)) AS tree (id),
          pg_catalog.pg_relation_size(id) AS size
     WHERE size > 0";
@@ -43,7 +45,8 @@ impl TableMapping {
         Ok(search.read(&database.fetch(OPERATION, &sql).await?))
     }
 
-    /// Examines one page. Its position consists of its end and the number of partitions.
+    /// Examines one page. The pages run from the end of the newest partition to the first block, and
+    /// then cover the rest of any larger partitions.
     pub(in crate::source::postgres) async fn find_stranded_rows(
         &self,
         database: &Database,
@@ -56,17 +59,22 @@ impl TableMapping {
         let numbers: Vec<i64> = position.map_or(Vec::new(), |it| {
             it.values().flat_map(|it| it.parse()).collect()
         });
-        let (end, partitions) = match numbers[..] {
-            [end, partitions] => (end, partitions),
+        let [end, first_end, size, step] = match numbers[..] {
+            [end, first_end, size, step] => [end, first_end, size, step],
             _ => {
                 let row = database
                     .query_one(OPERATION, SIZE_QUERY, &[&self.relation().id.0])
                     .await?;
-                (row.get(0), row.get(1))
+                let [size, newest, partitions] =
+                    [0_usize, 1, 2].map(|index| row.get::<_, i64>(index));
+                let step = (PAGE_BLOCKS / partitions.max(1)).max(1);
+                let end = newest.max(step).min(size);
+                [end, end, size, step]
             }
         };
-        let blocks = (PAGE_BLOCKS / partitions.max(1)).max(1) * i64::from(scale);
-        let start = (end - blocks).max(0);
+        let floor = if end > first_end { first_end } else { 0 };
+        let start = (end - step * i64::from(scale)).max(floor);
+
         let column = self.status_column();
         let sql = format!(
             "SELECT pg_catalog.left({}::text, {}), count(*), sum(count(*)) OVER () FROM {}
@@ -85,8 +93,16 @@ impl TableMapping {
             rows.add(row.get(0), number(1).unwrap_or(1));
             rows.count = number(2).unwrap_or(rows.count);
         }
-        let next = (start > 0)
-            .then(|| RowId::from_values([&*start.to_string(), &*partitions.to_string()]));
+
+        let next_end = if start > floor {
+            Some(start)
+        } else {
+            (start == 0 && size > first_end).then_some(size)
+        };
+        let next = next_end.map(|end| {
+            let values = [end, first_end, size, step].map(|number| number.to_string());
+            RowId::from_values(values.iter().map(String::as_str))
+        });
         Ok(StrandedPage { rows, next })
     }
 }

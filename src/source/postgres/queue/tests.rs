@@ -51,7 +51,7 @@ async fn statements_match_the_snapshot() {
         out.run("discard", table.discard(db, "id", all, "it's old"))
             .await;
         out.run("purge", table.purge(db, None, Purge::Delete)).await;
-        let page = RowId::from_values(["1", "1"]);
+        let page = RowId::from_values(["1"; 4]);
         out.run("stranded", table.find_stranded_rows(db, Some(&page), 1))
             .await;
         out.run("validate", table.validate(db)).await;

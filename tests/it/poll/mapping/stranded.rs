@@ -65,6 +65,68 @@ async fn running_instance_reports_a_state_that_appears_later() {
     assert_eq!((outboxd.stop().await, &*sent(&outboxd)), (0, "a1"));
 }
 
+/// Returns a statement that adds about this many blocks of delivered rows.
+fn add_history(blocks: u32) -> String {
+    format!(
+        "ALTER TABLE outbox SET (fillfactor = 10, autovacuum_enabled = false);
+         INSERT INTO outbox (payload, status) SELECT repeat('x', 500), 'SENT' FROM generate_series(1, {blocks})"
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_rows_are_searched_only_as_new_ones_are_delivered() {
+    let table = MappedTable::create(Shape::Uuid, &[]).await;
+    let database = &table.database;
+    let strand = async |state: &str| {
+        let sql =
+            format!("INSERT INTO outbox (payload, status) VALUES (repeat('x', 500), '{state}')");
+        database.execute(&sql).await;
+    };
+    strand("old").await;
+    // The first search covers 17 pages of 128 blocks.
+    database.execute(&add_history(2200)).await;
+    let outboxd = table.setup.spawn();
+
+    for count in 1..=2 {
+        strand("new").await;
+        wait_for_state(&outboxd, "new", count.into()).await;
+    }
+    let total = outboxd.metric(r#"outboxd_stranded_rows,table="public.outbox""#);
+    assert_eq!(total.await, Some(2.0));
+
+    table.insert("a1").await;
+    wait_for_state(&outboxd, "old", 1.0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn row_is_reported_until_it_is_settled_although_many_follow() {
+    let table = MappedTable::create(Shape::Uuid, &[]).await;
+    let database = &table.database;
+    let sql = "INSERT INTO outbox (payload, status) VALUES ('a1', 'failed')";
+    database.execute(sql).await;
+    let outboxd = table.setup.spawn();
+    wait_for_state(&outboxd, "failed", 1.0).await;
+
+    let newer = "INSERT INTO outbox (payload, status) VALUES (repeat('x', 500), 'newer')";
+    let sql = format!("{}; {newer}", add_history(400));
+    database.execute(&sql).await;
+    wait_for_state(&outboxd, "newer", 1.0).await;
+    wait_for_state(&outboxd, "failed", 1.0).await;
+
+    table.update("a1", "status = 'SENT'").await;
+    wait_for_state(&outboxd, "failed", 0.0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn search_covers_partitions_that_are_larger_than_the_newest() {
+    let table = MappedTable::create(Shape::Partitioned, &[]).await;
+    let sql = "ALTER TABLE even SET (fillfactor = 10);
+        INSERT INTO outbox (payload, status) SELECT repeat('x', 500), 'failed' FROM generate_series(1, 600)";
+    table.database.execute(sql).await;
+
+    assert_eq!(status(&table)[1], 600);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn scheduled_row_is_stranded_only_if_it_never_becomes_due() {
     for option in ["pending", "due"] {

@@ -63,6 +63,19 @@ fn marked_row_may_also_look_delivered() {
 }
 
 #[test]
+fn no_row_is_stranded_if_every_row_without_the_mark_is_pending() {
+    for (pending, due, is_possible) in [
+        ("pending=sent_at is null", "", false),
+        ("pending=sent_at IS NULL AND id > 0", "", true),
+        ("pending=sent_at IS NULL", "due=id > 0", true),
+    ] {
+        let settings = [pending, due, "on.delivered=sent_at = now()"];
+        let table = map_table("id int key, sent_at time null", &settings).unwrap();
+        assert_eq!(table.sql().stranded_condition().is_some(), is_possible);
+    }
+}
+
+#[test]
 fn deciding_assignment_identifies_marked_rows() {
     for (settings, expected) in [
         (
