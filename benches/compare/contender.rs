@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -133,8 +133,7 @@ impl RelaySpec<'_> {
 /// stopped.
 pub struct Relay {
     pub contender: Contender,
-    /// The outboxd binary, unless it is that of this checkout.
-    binary: Option<PathBuf>,
+    binary: PathBuf,
     dir: PathBuf,
     port: u16,
 }
@@ -159,8 +158,7 @@ impl Relay {
     pub fn new(contender: Contender, spec: &RelaySpec<'_>) -> Self {
         let relay = Self {
             contender,
-            binary: (spec.testbed.other_build.clone())
-                .filter(|_| contender == Contender::OtherBuild),
+            binary: spec.testbed.binary(contender).into(),
             dir: scratch_dir("bench"),
             port: free_port(),
         };
@@ -262,8 +260,7 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
         let (connector, worker) = (self.file("connector"), self.file("worker"));
         let heap: &[&str] = match self.contender {
             contender if contender.is_outboxd() => {
-                let own = Path::new(env!("CARGO_BIN_EXE_outboxd"));
-                let mut command = Command::new(self.binary.as_deref().unwrap_or(own));
+                let mut command = Command::new(&self.binary);
                 command
                     .arg("run")
                     .arg(connector)

@@ -72,9 +72,9 @@ struct BenchOptions {
     /// Number of runs per measurement.
     #[arg(long, visible_alias = "turns", default_value_t = 3)]
     runs: usize,
-    /// Benchmarks to run: drain, polling-drain, polling-latency, polling-idle, mapped-bare,
+    /// Benchmarks to run: drain, polling-drain, polling-latency, polling-idle, polling-cost, mapped-bare,
     /// mapped-large, mapped-history, changes, audit, rabbitmq, mysql, latency, crash, idle. `polling` and
-    /// `mapped` select all three with that prefix. Default: all.
+    /// `mapped` select all with that prefix. Default: all.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Backlogs to drain: single, fifty, million, 1k, 10k, foreign, single-5m, topics-50, topics-500,
@@ -86,6 +86,9 @@ struct BenchOptions {
     /// polling, 5000.
     #[arg(long, value_delimiter = ',')]
     rate: Vec<u32>,
+    /// The outboxd binary to measure. Default: that of this checkout.
+    #[arg(long, default_value = env!("CARGO_BIN_EXE_outboxd"), hide_default_value = true)]
+    binary: PathBuf,
     /// Another outboxd binary, such as an earlier release, to include in drain, latency, idle and
     /// the polling benchmarks.
     #[arg(long, value_name = "BINARY")]

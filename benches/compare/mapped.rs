@@ -13,7 +13,7 @@ use tokio_postgres::Client;
 pub use self::results::{MappedResult, Scenario, write_tables};
 use self::table::{IdType, Table};
 use crate::BenchOptions;
-use crate::contender::RelayProcess;
+use crate::contender::{Contender, RelayProcess};
 use crate::report::Report;
 use crate::support::WAIT_TIMEOUT;
 use crate::support::database::execute;
@@ -176,7 +176,7 @@ impl<'b> Bench<'b> {
         let newest_pending = self.sql.prepare(&table.newest_pending_query()).await;
         let newest_pending = newest_pending.expect("a valid query");
         let log_path = scratch_dir("mapped").join("log");
-        let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
+        let mut command = Command::new(self.testbed.binary(Contender::Outboxd));
         command.arg("run").arg(file).env("OUTBOXD_HTTP_PORT", "0");
         command.stdin(Stdio::null());
         command.stderr(File::create(&log_path).expect("a log"));

@@ -1,6 +1,7 @@
 //! Measures polling throughput, latency and idle queries, compared with another outboxd binary and
 //! with Open Outbox Relay.
 
+mod cost;
 mod idle;
 
 use std::fs::File;
@@ -43,11 +44,11 @@ struct Build {
 }
 
 impl Build {
-    /// Returns the binary of this checkout, followed by the one given with `--against`.
+    /// Returns the binary to measure, followed by the one given with `--against`.
     fn selected(options: &BenchOptions) -> Vec<Self> {
         let own = Self {
             name: "outboxd".to_owned(),
-            path: env!("CARGO_BIN_EXE_outboxd").into(),
+            path: options.binary.clone(),
         };
         let other = options.against.iter().map(|path| Self {
             name: path.display().to_string(),
@@ -232,6 +233,9 @@ pub async fn measure(testbed: &Testbed, options: &BenchOptions, report: &mut Rep
             }
             report.save(options);
         }
+    }
+    if options.includes_benchmark("polling-cost") {
+        cost::measure(testbed, &builds, options.share).await;
     }
     if options.includes_benchmark("polling-idle") {
         report.idle_queries = idle::measure(testbed, &builds, options.share).await;

@@ -1,6 +1,6 @@
 //! The PostgreSQL server and Kafka broker shared by all contenders.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
@@ -12,6 +12,7 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use tokio_postgres::{Client, NoTls};
 
 use crate::BenchOptions;
+use crate::contender::Contender;
 use crate::network::{Link, Network};
 use crate::support::database::{connect, execute};
 use crate::support::services::{
@@ -36,8 +37,9 @@ pub const PARTITIONS: i32 = 3;
 /// One PostgreSQL server and one Kafka broker.
 pub struct Testbed {
     pub kafka: DedicatedKafka,
+    binary: PathBuf,
     /// Another outboxd binary to compare with.
-    pub other_build: Option<PathBuf>,
+    other_build: Option<PathBuf>,
     postgres: DedicatedPostgres,
     admin: Client,
     has_tls: bool,
@@ -59,6 +61,7 @@ impl Testbed {
         let admin = connect(postgres.port(), "postgres").await;
         Self {
             kafka,
+            binary: options.binary.clone(),
             other_build: options.against.clone(),
             postgres,
             admin,
@@ -101,6 +104,14 @@ impl Testbed {
                 "An empty query takes {fastest:.2} ms over the {} link.",
                 link.name
             );
+        }
+    }
+
+    /// Returns the outboxd binary that a contender runs.
+    pub fn binary(&self, contender: Contender) -> &Path {
+        match &self.other_build {
+            Some(path) if contender == Contender::OtherBuild => path,
+            _ => &self.binary,
         }
     }
 

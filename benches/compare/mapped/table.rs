@@ -8,6 +8,7 @@ use tokio_postgres::Client;
 use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 
 use super::{Bench, DATABASE};
+use crate::contender::Contender;
 use crate::polling::{PAYLOAD, connector_properties};
 use crate::support::database::execute;
 use crate::support::services::scratch_dir;
@@ -130,7 +131,7 @@ impl Table {
 
     /// Returns the statement for the pending-row index that `outboxd setup` prints.
     fn recommended_index(&self, testbed: &Testbed) -> String {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
+        let mut command = Command::new(testbed.binary(Contender::Outboxd));
         let file = self.write_configuration(testbed, "unused");
         let output = command.arg("setup").arg(file).output();
         let output = output.expect("setup runs");
