@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::BenchOptions;
-use crate::contender::RelayProcess;
+use crate::contender::{Contender, RelayProcess};
 use crate::machine;
 use crate::sqlserver_mock::table::Table;
 use crate::sqlserver_mock::{DATABASE, MockSqlServer, PASSWORD, USER};
@@ -115,7 +115,7 @@ transforms.outbox.route.topic.replacement={prefix}.${{routedByValue}}
     );
     std::fs::write(&file, text).expect("a file");
     let log = File::create(log).expect("a log");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
+    let mut command = Command::new(testbed.binary(Contender::Outboxd));
     command
         .arg("run")
         .arg(file)

@@ -1,7 +1,7 @@
 //! outboxd and Debezium Server, which run the same file and so send the same messages.
 
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use super::broker::Destination;
@@ -29,12 +29,12 @@ impl Relay {
     /// Configures a relay that reads the slot which is named after the destination.
     pub fn new(contender: Contender, backlog: &Backlog<'_>, destination: &Destination<'_>) -> Self {
         let testbed = backlog.testbed();
-        let binary = match contender {
-            Contender::Outboxd => Some(Path::new(env!("CARGO_BIN_EXE_outboxd")).to_owned()),
-            Contender::OtherBuild => (testbed.other_build.as_ref())
-                .map(|path| path.canonicalize().expect("the other build")),
-            _ => None,
-        };
+        let binary = contender.is_outboxd().then(|| {
+            testbed
+                .binary(contender)
+                .canonicalize()
+                .expect("the binary")
+        });
         let mut text = format!(
             "debezium.source.connector.class=io.debezium.connector.postgresql.PostgresConnector
 debezium.source.offset.storage.file.filename=offsets.dat

@@ -5,7 +5,7 @@ import { UNKNOWN, bytes, count, duration } from "./format.mjs";
 /** @type {Record<Tone, number>} */
 const URGENCY = { bad: 2, wait: 1, idle: 0, good: 0 };
 const SEVERITY = { page: 2, warn: 1, info: 0 };
-/** Rows are counted every 10 s, so a count of this age is out of date. */
+/** Rows are usually counted every 10 s, so a count of this age is out of date. */
 export const STALE_COUNT_SECONDS = 30;
 
 /** @type {(connector: Connector) => boolean} */

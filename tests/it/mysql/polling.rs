@@ -453,7 +453,7 @@ async fn new_stranded_row_is_found_under_a_random_key() {
              WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 500)
              SELECT MD5(n), 'SENT' FROM numbers"
         );
-        let mut table = Polled::create(&Server::mariadb(), &ddl).await;
+        let mut table = Polled::create(&Server::shared_mariadb(), &ddl).await;
         table.set("pending", "status = 'NEW'");
         table.set("on.delivered", "status = 'SENT'");
         table.setup.use_small_limits();

@@ -91,8 +91,8 @@ async fn old_rows_are_searched_only_as_new_ones_are_delivered() {
         strand("new").await;
         wait_for_state(&outboxd, "new", count.into()).await;
     }
-    let total = outboxd.metric(r#"outboxd_stranded_rows,table="public.outbox""#);
-    assert_eq!(total.await, Some(2.0));
+    let old = r#"outboxd_stranded_rows_by_state,table="public.outbox",state="old""#;
+    assert_eq!(outboxd.metric(old).await, None);
 
     table.insert("a1").await;
     wait_for_state(&outboxd, "old", 1.0).await;
