@@ -66,6 +66,7 @@ pub(crate) use session::cleanup::{TupleVersion, VersionVisitor};
 pub(crate) use session::gap::{not_written_by, written_before};
 pub(crate) use session::holding_slot::FirstStartFacts;
 pub use session::horizon::Horizon;
+pub(crate) use session::inspect::LastInspection;
 pub use session::inspect::{
     APPLICATION_NAME, Facts, OtherTable, Pending, PublicationFacts, PublishedTable, RoleFacts,
     ServerFacts, SlotFacts, SlotHolder, StreamFacts, slot_mark, try_replication_login,

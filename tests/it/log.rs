@@ -14,6 +14,7 @@ pub(crate) mod golden;
 mod heartbeats;
 mod hidden_rows;
 pub(crate) mod holding_slot;
+mod idle_cost;
 mod idle_outbox;
 mod locks;
 mod maintenance;

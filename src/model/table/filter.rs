@@ -107,6 +107,11 @@ impl TableFilter {
             .collect()
     }
 
+    /// Returns whether an include list has only [plain names](Self::plain_names).
+    pub(super) fn is_plain(&self) -> bool {
+        matches!(&self.list, NameFilter::Include(patterns) if patterns.texts().count() == self.plain_names().len())
+    }
+
     /// Returns the entries in `table.include.list` and `schema.include.list` that do not match any
     /// of `tables`.
     ///

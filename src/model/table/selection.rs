@@ -321,6 +321,13 @@ impl TableSelection {
         entries.collect()
     }
 
+    /// Returns the unqualified names that a captured table can have, apart from their case, or `None`
+    /// if that takes a pattern.
+    pub(crate) fn possible_names(&self) -> Option<Vec<String>> {
+        let names = self.lists.plain_names().into_iter().map(|table| table.name);
+        self.lists.is_plain().then(|| names.collect())
+    }
+
     /// Returns the outboxes that `table.include.list` lists by literal name.
     ///
     /// # Errors

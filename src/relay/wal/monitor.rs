@@ -18,7 +18,7 @@ mod standby_poll;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::error::Elapsed;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
@@ -42,6 +42,9 @@ use crate::source::postgres::{Server, SlotSession, SourceError};
 
 /// The interval between full checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval between the connection attempts that detect a smart shutdown. Each starts a server
+/// process, and costs more than a check. `pg_ctl stop` waits for 60 s.
+const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 /// The interval between checks for commits waiting on the stream, or the stream waiting on
 /// standbys. It bounds how long such a wait goes undetected.
 const STANDBY_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -64,6 +67,7 @@ pub(crate) struct ServerMonitor {
     disconnect: watch::Receiver<Option<StreamObservation<DisconnectReason>>>,
     preflight_error: watch::Receiver<Option<StreamObservation<PreflightError>>>,
     stall_reason: watch::Receiver<Option<Problem>>,
+    smart_shutdown: Arc<Notify>,
     requests: mpsc::Sender<CatalogRequest>,
     stream: watch::Sender<CurrentStream>,
     _task: JoinSet<()>,
@@ -90,6 +94,7 @@ impl ServerMonitor {
         let (disconnect_tx, disconnect) = watch::channel(None);
         let (preflight_error_tx, preflight_error) = watch::channel(None);
         let (stall_reason_tx, stall_reason) = watch::channel(None);
+        let smart_shutdown = Arc::new(Notify::new());
         let (requests, request_rx) = mpsc::channel(1);
         let (stream, current_stream) = watch::channel(CurrentStream::default());
 
@@ -109,6 +114,8 @@ impl ServerMonitor {
             gaps,
             session: None,
             connected_at: clock::now(),
+            probed_at: clock::now(),
+            smart_shutdown: Arc::clone(&smart_shutdown),
             current_stream,
             disconnect: DisconnectSender(disconnect_tx),
             slot_check,
@@ -121,6 +128,7 @@ impl ServerMonitor {
             disconnect,
             preflight_error,
             stall_reason,
+            smart_shutdown,
             requests,
             stream,
             _task: tasks,
@@ -135,6 +143,12 @@ impl ServerMonitor {
     /// Returns the reason the server is sending nothing on a healthy stream, if any.
     pub(crate) fn stall_reason(&self) -> Option<Problem> {
         self.stall_reason.borrow().clone()
+    }
+
+    /// Waits until a check finds that the server rejects all connections. The caller must then close
+    /// its session, because a smart shutdown waits for it.
+    pub(crate) async fn smart_shutdown(&self) {
+        self.smart_shutdown.notified().await;
     }
 
     /// Records the start of a stream, with the findings of its preflight.
@@ -172,6 +186,8 @@ struct MonitorTask {
     gaps: Gaps,
     session: Option<Box<dyn SlotSession>>,
     connected_at: Instant,
+    probed_at: Instant,
+    smart_shutdown: Arc<Notify>,
     current_stream: watch::Receiver<CurrentStream>,
     disconnect: DisconnectSender,
     slot_check: SlotCheck,
@@ -261,6 +277,7 @@ impl MonitorTask {
     /// server.
     async fn on_connected(&mut self, database: Box<dyn SlotSession>) {
         self.connected_at = clock::now();
+        self.slot_check.last_inspection = None;
         let result = database.limit_statements(CHECK_TIMEOUT / 2).await;
         self.session = result.is_ok().then_some(database);
     }
@@ -304,6 +321,7 @@ impl MonitorTask {
             }
             let reason = DisconnectReason::SmartShutdown(clock::now());
             self.disconnect.request_if_unset(stream, reason);
+            self.smart_shutdown.notify_waiters();
         }
 
         self.handle_check_result(result).await;
@@ -332,7 +350,9 @@ impl MonitorTask {
         self.slot_check.follow(&self.current_stream.borrow());
 
         match &self.session {
+            Some(_) if clock::elapsed(self.probed_at) < scale_check_interval(PROBE_INTERVAL) => {}
             Some(database) => {
+                self.probed_at = clock::now();
                 let servers = self.gaps.servers();
                 servers
                     .check_accepts_connections(&self.config.source, database.server())

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use self::changes::StreamDecoder;
-use super::relations::SessionCatalog;
+use super::relations::{SessionCatalog, UnappliedRelations};
 use crate::config::PostgresSettings;
 use crate::model::{ConfirmedLsn, Lsn};
 use crate::relay::error::Failure;
@@ -85,6 +85,7 @@ pub(in crate::relay) async fn peek_copy(
             tables: &source.tables,
             translator,
             outboxes,
+            unapplied: UnappliedRelations::default(),
             transaction: None,
         },
     };

@@ -10,6 +10,7 @@ use super::findings::{AwaitedTable, SchemaGuard, SlotUse, WarningLog};
 use super::first_start::{FirstStart, PendingSnapshot};
 use super::former_publication::FormerPublication;
 use super::former_slots::FormerSlots;
+use super::monitor::ServerMonitor;
 use super::recovery_slot::{RecoveryOutcome, SlotRecovery};
 use super::slot_guard::{SlotGuard, find_slot_owner, record_owner};
 use super::standby::stand_by;
@@ -55,6 +56,7 @@ pub(super) struct WalPreflight<'p, 'c> {
     pub(super) config: &'p PostgresSettings,
     pub(super) status: &'p ops::ConnectorStatus,
     pub(super) gaps: &'p Gaps,
+    pub(super) monitor: &'p ServerMonitor,
     pub(super) schema_guard: &'p SchemaGuard,
     pub(super) warning_log: &'p mut WarningLog,
     pub(super) slot_guard: &'p mut SlotGuard,
@@ -115,7 +117,15 @@ impl WalPreflight<'_, '_> {
             } else if let Some(holder) = stream.slot.as_ref().and_then(|slot| slot.holder.as_ref())
             {
                 *self.has_stood_by = true;
-                stand_by(&*database, config, holder, self.last_backend_pid, status).await?;
+                stand_by(
+                    &*database,
+                    self.monitor,
+                    config,
+                    holder,
+                    self.last_backend_pid,
+                    status,
+                )
+                .await?;
                 has_waited_for_slot = true;
                 is_takeover = holder.is_relay();
             } else {

@@ -10,6 +10,7 @@ use crate::model::{
     Relation, RelationId, SlotName, TableFacts, TableKind, TableSelection, TypeNames, Xid,
 };
 use crate::relay::error::Failure;
+use crate::source::postgres::pgoutput::Message;
 use crate::source::postgres::{Database, KnownOutboxes, Lineage, SourceError, TableHistories};
 use crate::translate::EventTranslator;
 
@@ -54,6 +55,33 @@ impl Catalog for SessionCatalog<'_> {
     }
 }
 
+/// The table descriptions to which no change has referred yet.
+///
+/// PostgreSQL also describes each partition whose rows it sends under the root's name. Applying
+/// those descriptions would cost a catalog query per partition.
+#[derive(Default)]
+pub(super) struct UnappliedRelations(foldhash::HashMap<RelationId, Relation>);
+
+impl UnappliedRelations {
+    pub(super) fn insert(&mut self, relation: Relation) {
+        self.0.insert(relation.id, relation);
+    }
+
+    /// Removes the next description that must be applied before this message is handled.
+    pub(super) fn take_for(&mut self, message: &Message<'_>) -> Option<Relation> {
+        match message {
+            _ if self.0.is_empty() => None,
+            Message::Insert { relation, .. }
+            | Message::Update { relation, .. }
+            | Message::Delete { relation, .. } => self.0.remove(relation),
+            Message::Truncate { relations, .. } => {
+                relations.iter().find_map(|id| self.0.remove(id))
+            }
+            _ => None,
+        }
+    }
+}
+
 /// Applies a table's new schema (rules R6 and R12). Queries the catalog only if the description is
 /// insufficient.
 pub(super) async fn apply_relation(
@@ -65,11 +93,7 @@ pub(super) async fn apply_relation(
 ) -> Result<(), Failure> {
     let lineage = match outboxes.recognize(relation, selection)? {
         Some(lineage) => lineage,
-        None => {
-            let tables = outboxes.ids().chain([relation.id]).collect();
-            let histories = catalog.histories(tables).await?;
-            outboxes.resolve((relation.id, &relation.table), selection, &histories)?
-        }
+        None => trace_lineage(relation, outboxes, selection, catalog).await?,
     };
 
     let mut relation = relation.clone();
@@ -89,6 +113,24 @@ pub(super) async fn apply_relation(
         TableFacts::default()
     };
     Ok(translator.register_relation(&relation, &facts)?)
+}
+
+/// Classifies a table that has an outbox's columns, but not its name.
+async fn trace_lineage(
+    relation: &Relation,
+    outboxes: &mut KnownOutboxes,
+    selection: &TableSelection,
+    catalog: &impl Catalog,
+) -> Result<Lineage, SourceError> {
+    // A partition is recognised by its own history, however many others are known.
+    let own_history = catalog.histories(vec![relation.id]).await?;
+    if let Some(outbox) = outboxes.recognize_partition(relation.id, &own_history) {
+        return Ok(Lineage::Outbox(outbox));
+    }
+
+    let tables = outboxes.ids().chain([relation.id]).collect();
+    let histories = catalog.histories(tables).await?;
+    outboxes.resolve((relation.id, &relation.table), selection, &histories)
 }
 
 /// Reports that the rows of a table are skipped only because it has the name of a work table.

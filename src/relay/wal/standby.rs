@@ -1,10 +1,12 @@
 //! The wait for a slot that another instance, or this one's previous connection, is reading.
 
+use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
+use super::monitor::ServerMonitor;
 use crate::config::PostgresSettings;
 use crate::model::{Cause, Problem, SlotName};
 use crate::ops;
@@ -20,6 +22,7 @@ const HOLDER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Waits until the slot is inactive. Earlier check results may be stale afterwards.
 pub(super) async fn stand_by(
     database: &dyn SlotSession,
+    monitor: &ServerMonitor,
     config: &PostgresSettings,
     holder: &SlotHolder,
     last_backend_pid: Option<i32>,
@@ -27,7 +30,7 @@ pub(super) async fn stand_by(
 ) -> Result<(), SourceError> {
     let options = &config.source;
     let (slot, pid) = (&options.slot, holder.pid);
-    let mut slot_release = pin!(database.stand_by(options));
+    let mut slot_release = pin!(database.wait_for_free_slot(slot));
     if let Ok(outcome) = timeout(SLOT_RELEASE_GRACE, &mut slot_release).await {
         return outcome;
     }
@@ -53,11 +56,18 @@ pub(super) async fn stand_by(
         Some(broker_check)
     };
     tokio::select! {
-        biased;
-        outcome = slot_release => outcome?,
-        // Another instance can take the slot between two checks. This one is then its standby.
-        outcome = wait_for_other_holder(database, slot, pid), if is_own => return outcome,
-    }
+            biased;
+            outcome = slot_release => outcome?,
+            () = monitor.smart_shutdown() => {
+    return Err(SourceError::Io {
+    server: database.server().to_string(),
+    doing: "waiting for the replication slot",
+    source: io::Error::other("the server is shutting down"),
+    });
+            }
+            // Another instance can take the slot between two checks. This one is then its standby.
+            outcome = wait_for_other_holder(database, slot, pid), if is_own => return outcome,
+        }
     status.set_starting();
     tracing::info!("Replication slot {slot} is free.");
     Ok(())

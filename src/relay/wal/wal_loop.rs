@@ -108,6 +108,7 @@ impl WalLoop<'_> {
 
     /// Handles each complete message in the receive buffer. Breaks as soon as the loop can stop.
     async fn handle_received(&mut self, inbound: &mut Inbound) -> Result<ControlFlow<()>, Failure> {
+        let mut has_handled = false;
         loop {
             let is_between_transactions = self.transactions.current().is_none();
             if is_between_transactions && self.backfiller.gaps.take_backfill_request() {
@@ -118,8 +119,13 @@ impl WalLoop<'_> {
             }
 
             let Some(data) = self.stream.upstream.stream().data(inbound)? else {
+                if has_handled {
+                    // The socket was not read meanwhile, so that time is not the server's silence.
+                    self.stream.upstream.reset_idle_timer();
+                }
                 return Ok(ControlFlow::Continue(()));
             };
+            has_handled = true;
             match walmsg::parse(data).map_err(SourceError::from)? {
                 WalMessage::XLogData(change) => self.handle_change(change).await?,
                 WalMessage::Keepalive(keepalive) => self.handle_keepalive(keepalive)?,
@@ -177,7 +183,10 @@ impl WalLoop<'_> {
                 self.delivery.begin(begin.into())
             }
             Message::Commit(commit) => self.handle_commit(commit.end_lsn),
-            Message::Relation { relation, .. } => Box::pin(self.handle_relation(&relation)).await,
+            Message::Relation { relation, .. } => {
+                self.schemas.unapplied.insert(relation);
+                Ok(())
+            }
             Message::Type { oid, schema, name } => {
                 self.translator.register_type(oid, schema, name);
                 Ok(())
@@ -231,6 +240,10 @@ impl WalLoop<'_> {
 
     /// Handles a change to a row, or a logical decoding message, within a transaction.
     async fn handle_row_message(&mut self, message: Message<'_>, lsn: Lsn) -> Result<(), Failure> {
+        while let Some(relation) = self.schemas.unapplied.take_for(&message) {
+            Box::pin(self.handle_relation(&relation)).await?;
+        }
+
         failpoint::maybe_crash(CrashPoint::AfterDecode);
         let is_counted = events::is_counted(&self.translator, &message)?;
 

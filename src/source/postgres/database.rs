@@ -1,8 +1,8 @@
 //! Ordinary SQL sessions.
 //!
-//! [`Database`] is the session itself. This file connects and configures it, `requests` runs its
-//! statements, and `shared_backend` keeps its settings and transactions behind a pooler, which
-//! `pooler` detects.
+//! [`Database`] is the session itself. This file connects and configures it, `requests` and
+//! `repeated` run its statements, and `shared_backend` keeps its settings and transactions behind a
+//! pooler, which `pooler` detects.
 //!
 //! The statements are elsewhere, by subject, in one of two forms:
 //!
@@ -11,11 +11,13 @@
 //! - A method of `Database` is in a file of `session`, whose summary lists the subjects. Most of
 //!   them are released, or implement [`SlotSession`](super::SlotSession) for the WAL loop.
 
+mod repeated;
 mod requests;
 mod shared_backend;
 #[cfg(test)]
 mod tests;
 
+use std::collections::HashMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,7 +29,7 @@ use postgres_protocol::escape::escape_identifier;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio_postgres::error::SqlState;
-use tokio_postgres::{AsyncMessage, Client, NoTls};
+use tokio_postgres::{AsyncMessage, Client, NoTls, Statement};
 
 use super::connect::authenticated_stream::AuthenticatedStream;
 use super::connect::connection::ServerMessage;
@@ -41,7 +43,8 @@ use crate::model::{ErrorClass, TableName};
 use crate::source::table::{CapturedTable, Table};
 use shared_backend::SharedBackend;
 
-pub(super) use requests::TextRows;
+pub(super) use repeated::array_text;
+pub(super) use requests::{TextRows, only_row};
 
 /// An ordinary SQL session for inspecting and preparing the server. Closed on drop.
 pub struct Database {
@@ -52,6 +55,8 @@ pub struct Database {
     pub(super) has_skipped_publication: Arc<AtomicBool>,
     /// The session's state, if a pooler shares its backend with other clients.
     shared: Option<SharedBackend>,
+    /// The statements of [`Self::query_repeated`], by their text.
+    prepared: Mutex<HashMap<String, Statement>>,
     /// A statement that precedes each request in text format. See [`Self::set_guard`].
     guard: Mutex<String>,
     /// The time after which the client gives up a request and closes the connection.
@@ -220,6 +225,7 @@ impl Database {
             notified,
             has_skipped_publication,
             shared: None,
+            prepared: Mutex::default(),
             guard: Mutex::default(),
             response_timeout: Mutex::default(),
             session: tokio::spawn(session),

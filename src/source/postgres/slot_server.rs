@@ -11,11 +11,11 @@ use async_trait::async_trait;
 use futures_util::stream::{BoxStream, StreamExt};
 
 use super::{
-    Addition, CatalogWrites, Database, Facts, FirstStartFacts, Horizon, Inbound, Observation,
-    OrderFacts, RecordedSlot, ReplicationStream, RestoredRows, RouteStats, RowReader, Server,
-    SlotFacts, SlotOwner, SlotReader, SnapshotSession, SourceError, SourceOptions, Standbys,
-    StateComments, StreamFacts, SystemIdentity, TableHistories, TimelineSwitch, TupleVersion,
-    VersionVisitor, lock_wait,
+    Addition, CatalogWrites, Database, Facts, FirstStartFacts, Horizon, Inbound, LastInspection,
+    Observation, OrderFacts, RecordedSlot, ReplicationStream, RestoredRows, RouteStats, RowReader,
+    Server, SlotFacts, SlotOwner, SlotReader, SnapshotSession, SourceError, SourceOptions,
+    Standbys, StateComments, StreamFacts, SystemIdentity, TableHistories, TimelineSwitch,
+    TupleVersion, VersionVisitor, lock_wait,
 };
 use crate::model::{
     Column, ConnectorIdentity, Lsn, Relation, RelationId, SlotName, TableFacts, TableName,
@@ -241,7 +241,7 @@ slot_session! {
         fn recorded_slots() -> Vec<RecordedSlot>;
         fn idle_slots() -> Vec<SlotName>;
         fn is_slot_younger(options: &SourceOptions, stream: &StreamFacts) -> bool;
-        fn stand_by(options: &SourceOptions) -> ();
+        fn wait_for_free_slot(slot: &SlotName) -> ();
         fn create_named_slot(slot: &SlotName, failover: bool) -> Lsn;
         fn drop_slot(slot: &SlotName) -> ();
 
@@ -257,7 +257,7 @@ slot_session! {
         // The monitor
         fn limit_statements(limit: Duration) -> ();
         fn slot_facts(slot: &SlotName) -> Option<SlotFacts>;
-        fn stream_facts_with_slot(options: &SourceOptions, slot: Option<SlotFacts>) -> StreamFacts;
+        fn recheck_stream_facts(options: &SourceOptions, slot: Option<SlotFacts>, last: &mut Option<LastInspection>) -> StreamFacts;
         fn standbys(slot: &SlotName) -> Standbys;
         fn request_standby_feedback() -> ();
         fn find_new_primary(options: &SourceOptions) -> Option<Database>;

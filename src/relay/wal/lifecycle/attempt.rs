@@ -18,6 +18,7 @@ use crate::relay::wal::first_start::PendingSnapshot;
 use crate::relay::wal::live_stream::LiveStream;
 use crate::relay::wal::prepare::{PreparedStream, WalPreflight};
 use crate::relay::wal::recovery_slot::retry_if_lost;
+use crate::relay::wal::relations::UnappliedRelations;
 use crate::relay::wal::resumption::GuaranteeStart;
 use crate::relay::wal::snapshot::InitialSnapshot;
 use crate::relay::wal::upstream::{FeedbackTimeouts, Upstream};
@@ -99,6 +100,7 @@ impl WalRelay<'_> {
             schemas: SchemaTracker {
                 selection: &source.tables,
                 outboxes: &mut self.outboxes,
+                unapplied: UnappliedRelations::default(),
                 monitor: &self.monitor,
                 server: &prepared.server,
             },
@@ -149,6 +151,7 @@ impl WalRelay<'_> {
                 config: self.config,
                 status: self.status,
                 gaps: &self.gaps,
+                monitor: &self.monitor,
                 schema_guard: &self.schema_guard,
                 warning_log: &mut self.warning_log,
                 slot_guard: &mut self.slot_guard,

@@ -14,7 +14,7 @@ use crate::relay::gaps::wal::{Gaps, Occasion};
 use crate::relay::wal::disconnect::StreamObservation;
 use crate::relay::wal::findings::{self, SchemaGuard, SlotUse, WarningLog};
 use crate::relay::wal::former_slots::FormerSlots;
-use crate::source::postgres::{SlotFacts, SlotSession, SourceError, StreamFacts};
+use crate::source::postgres::{LastInspection, SlotFacts, SlotSession, SourceError, StreamFacts};
 
 /// The monitor's full check, which remembers what it has reported so as not to repeat it.
 pub(super) struct SlotCheck {
@@ -26,6 +26,8 @@ pub(super) struct SlotCheck {
     preflight_error: watch::Sender<Option<StreamObservation<PreflightError>>>,
     /// The number of the stream that is checked, or 0 before the first.
     stream: u64,
+    /// What the current session has last read from the catalog.
+    pub(super) last_inspection: Option<LastInspection>,
     warning_log: WarningLog,
     /// The problems of single outboxes that are on the status page.
     table_problems: Vec<Problem>,
@@ -54,6 +56,7 @@ impl SlotCheck {
             schema_guard,
             preflight_error,
             stream: 0,
+            last_inspection: None,
             warning_log: WarningLog::default(),
             table_problems: Vec::new(),
             has_held_on_primary: false,
@@ -85,7 +88,9 @@ impl SlotCheck {
                 return Ok(Primary::Moved);
             }
 
-            let mut facts = database.stream_facts_with_slot(source, slot).await?;
+            let mut facts = database
+                .recheck_stream_facts(source, slot, &mut self.last_inspection)
+                .await?;
             self.gaps.store().attach(database, &mut facts).await?;
             self.report_abandoned_slots(database, &facts).await?;
             self.check_stream(database, &facts).await?;

@@ -5,7 +5,7 @@ use crate::model::{Relation, TableSelection};
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::OwnedRecord;
 use crate::relay::wal::events;
-use crate::relay::wal::relations::{Catalog, apply_relation};
+use crate::relay::wal::relations::{Catalog, UnappliedRelations, apply_relation};
 use crate::source::postgres::pgoutput::{self, Message};
 use crate::source::postgres::walmsg::XLogData;
 use crate::source::postgres::{KnownOutboxes, SourceError};
@@ -16,6 +16,7 @@ pub(super) struct StreamDecoder<'s> {
     pub(super) tables: &'s TableSelection,
     pub(super) translator: EventTranslator,
     pub(super) outboxes: KnownOutboxes,
+    pub(super) unapplied: UnappliedRelations,
     pub(super) transaction: Option<Position>,
 }
 
@@ -29,9 +30,13 @@ impl StreamDecoder<'_> {
         match pgoutput::decode(data.data).map_err(SourceError::from)? {
             Message::Begin(begin) => self.transaction = Some(Position { begin, sequence: 0 }),
             Message::Commit(_) => self.transaction = None,
-            Message::Relation { relation, .. } => self.handle_relation(&relation, catalog).await?,
+            Message::Relation { relation, .. } => self.unapplied.insert(relation),
             Message::Type { oid, schema, name } => self.translator.register_type(oid, schema, name),
             message => {
+                while let Some(relation) = self.unapplied.take_for(&message) {
+                    self.handle_relation(&relation, catalog).await?;
+                }
+
                 let position = match &message {
                     Message::Logical(message) if !message.transactional => Some(
                         Position::from_non_transactional_message(message.end_lsn, data.send_time),

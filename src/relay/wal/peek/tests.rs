@@ -22,7 +22,7 @@ use crate::model::{
     ColumnFacts, ColumnType, Lsn, Relation, RelationId, TableFacts, TypeNames, TypeOid,
 };
 use crate::relay::event::translation;
-use crate::relay::wal::relations::Catalog;
+use crate::relay::wal::relations::{Catalog, UnappliedRelations};
 use crate::source::postgres::pgoutput::Timestamp;
 use crate::source::postgres::walmsg::XLogData;
 use crate::source::postgres::{KnownOutboxes, SourceError, TableHistories};
@@ -95,6 +95,7 @@ async fn translate(
         tables: &config.source.tables,
         translator: translation::translator(config, "run").unwrap(),
         outboxes: KnownOutboxes::default(),
+        unapplied: UnappliedRelations::default(),
         transaction: None,
     };
     for message in &case.messages {

@@ -3,7 +3,7 @@
 use crate::model::{Begin, Relation, TableSelection};
 use crate::relay::error::Failure;
 use crate::relay::wal::monitor::{MonitorCatalog, ServerMonitor};
-use crate::relay::wal::relations::apply_relation;
+use crate::relay::wal::relations::{UnappliedRelations, apply_relation};
 use crate::source::postgres::{KnownOutboxes, Server};
 use crate::translate::EventTranslator;
 
@@ -11,6 +11,7 @@ use crate::translate::EventTranslator;
 pub(crate) struct SchemaTracker<'c> {
     pub(crate) selection: &'c TableSelection,
     pub(crate) outboxes: &'c mut KnownOutboxes,
+    pub(in crate::relay::wal) unapplied: UnappliedRelations,
     /// The monitor, whose session runs the catalog queries.
     pub(crate) monitor: &'c ServerMonitor,
     /// The server that the stream is connected to.

@@ -21,8 +21,8 @@ use crate::simulation::milestone::Milestone;
 use crate::simulation::world::World;
 use crate::source::postgres::{
     Addition, CapturedTable, CatalogWrites, Comment, Database, Facts, FirstStartFacts, Horizon,
-    Observation, OrderFacts, OutboxFacts, RecordedSlot, RestoredRows, RouteStats, Server,
-    SlotFacts, SlotOwner, SlotReader, SlotSession, SourceError, SourceOptions, Standbys,
+    LastInspection, Observation, OrderFacts, OutboxFacts, RecordedSlot, RestoredRows, RouteStats,
+    Server, SlotFacts, SlotOwner, SlotReader, SlotSession, SourceError, SourceOptions, Standbys,
     StateComments, StreamFacts, TableHistories, TupleVersion, VersionVisitor, WaitReporter,
 };
 use crate::source::table::Table;
@@ -148,10 +148,11 @@ impl SlotSession for CatalogSession {
         Ok(self.facts(options).await?.stream)
     }
 
-    async fn stream_facts_with_slot(
+    async fn recheck_stream_facts(
         &self,
         options: &SourceOptions,
         slot: Option<SlotFacts>,
+        _: &mut Option<LastInspection>,
     ) -> Result<StreamFacts> {
         let stream = self.stream_facts(options).await?;
         Ok(StreamFacts { slot, ..stream })
@@ -172,7 +173,7 @@ impl SlotSession for CatalogSession {
         look_up.await
     }
 
-    async fn stand_by(&self, _: &SourceOptions) -> Result<()> {
+    async fn wait_for_free_slot(&self, _: &SlotName) -> Result<()> {
         while self.query(|state| state.holder.is_some()).await? {
             let is_active = || self.server.state.lock().holder.is_some();
             while is_active() && !self.link.broken.is_cancelled() {

@@ -6,7 +6,7 @@ use std::io;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use tokio_postgres::types::ToSql;
-use tokio_postgres::{Row, SimpleQueryMessage, SimpleQueryRow, Statement};
+use tokio_postgres::{Row, SimpleQueryMessage, SimpleQueryRow};
 
 use super::Database;
 use super::shared_backend::with_types;
@@ -15,6 +15,20 @@ use crate::source::postgres::SourceError;
 /// The rows of a running statement.
 pub(in crate::source::postgres) type TextRows =
     BoxStream<'static, Result<SimpleQueryRow, SourceError>>;
+
+/// Returns the row of a result that must have exactly one.
+pub(in crate::source::postgres) fn only_row(
+    operation: &'static str,
+    rows: Vec<Row>,
+) -> Result<Row, SourceError> {
+    let [row] = rows
+        .try_into()
+        .map_err(|rows: Vec<Row>| SourceError::Protocol {
+            doing: operation,
+            what: format!("expected one row, but received {}", rows.len()),
+        })?;
+    Ok(row)
+}
 
 impl Database {
     /// Runs a statement and returns its rows in text format.
@@ -149,33 +163,7 @@ impl Database {
         parameters: &[&(dyn ToSql + Sync)],
     ) -> Result<Row, SourceError> {
         let rows = self.query(operation, sql, parameters).await?;
-        let [row] = rows
-            .try_into()
-            .map_err(|rows: Vec<Row>| SourceError::Protocol {
-                doing: operation,
-                what: format!("expected one row, but received {}", rows.len()),
-            })?;
-        Ok(row)
-    }
-
-    /// Prepares a statement, which requires a dedicated backend.
-    pub(in crate::source::postgres) async fn prepare(
-        &self,
-        operation: &'static str,
-        sql: &str,
-    ) -> Result<Statement, SourceError> {
-        self.response(operation, self.client.prepare(sql)).await
-    }
-
-    /// Runs a prepared statement. Unlike [`query`](Self::query), this takes one round trip.
-    pub(in crate::source::postgres) async fn query_prepared(
-        &self,
-        operation: &'static str,
-        statement: &Statement,
-        parameters: &[&(dyn ToSql + Sync)],
-    ) -> Result<Vec<Row>, SourceError> {
-        let rows = self.client.query(statement, parameters);
-        self.response(operation, rows).await
+        only_row(operation, rows)
     }
 
     /// Awaits the response to a request.

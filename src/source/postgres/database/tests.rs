@@ -94,6 +94,7 @@ impl Database {
             notified: Arc::default(),
             has_skipped_publication: Arc::default(),
             shared: None,
+            prepared: Mutex::default(),
             guard: Mutex::default(),
             response_timeout: Mutex::default(),
             session: tokio::spawn(connection),

@@ -11,6 +11,7 @@ mod outbox;
 mod pending;
 mod publication;
 mod published_tables;
+mod recheck;
 mod role;
 mod server;
 mod slot;
@@ -18,6 +19,7 @@ mod table;
 
 pub use pending::Pending;
 pub use publication::{PublicationFacts, PublishedTable, slot_mark};
+pub(crate) use recheck::LastInspection;
 pub use role::RoleFacts;
 pub use server::ServerFacts;
 pub(super) use slot::is_relay;

@@ -87,6 +87,18 @@ impl KnownOutboxes {
         )
     }
 
+    /// Returns the outbox of which a table is a partition, and remembers that.
+    pub(crate) fn recognize_partition(
+        &mut self,
+        id: RelationId,
+        histories: &TableHistories,
+    ) -> Option<TableName> {
+        let mut ancestors = histories.tables.get(&id)?.ancestors.iter();
+        let outbox = ancestors.find_map(|id| self.names.get(id))?.clone();
+        self.names.insert(id, outbox.clone());
+        Some(outbox)
+    }
+
     /// Classifies a table that has outbox columns. `histories` must include this table and every
     /// table in [`Self::ids`].
     pub(crate) fn resolve(
@@ -95,16 +107,13 @@ impl KnownOutboxes {
         selection: &TableSelection,
         histories: &TableHistories,
     ) -> Result<Lineage, SourceError> {
-        let history = histories.tables.get(&id);
-        let mut ancestors = history.iter().flat_map(|history| &history.ancestors);
-        if let Some(outbox) = ancestors.find_map(|id| self.names.get(id)).cloned() {
-            self.names.insert(id, outbox.clone());
+        if let Some(outbox) = self.recognize_partition(id, histories) {
             return Ok(Lineage::Outbox(outbox));
         }
         let candidate = OutboxCandidate {
             id,
             name,
-            history,
+            history: histories.tables.get(&id),
             histories,
         };
         let former_outbox = candidate.former_outbox(&self.names, selection);

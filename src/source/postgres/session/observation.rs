@@ -7,6 +7,7 @@ use super::catalog_writes::CatalogWrites;
 use super::inspect::is_relay;
 use super::slot_record::slot_reads_sql;
 use crate::model::{Lsn, RelationId, Xid};
+use crate::source::postgres::database::{array_text, only_row};
 use crate::source::postgres::{Database, SlotReads, SourceError, SourceOptions, TimelineSwitch};
 
 /// The state of the slot, the publication and the outbox tables at one point in time.
@@ -177,11 +178,16 @@ impl Database {
     ) -> Result<Observation, SourceError> {
         const OPERATION: &str = "checking the slot and the publication for gaps";
         let sql = QUERY.replace("{reads}", &slot_reads_sql("$2::text"));
-        let tables: Vec<u32> = tables.iter().map(|table| table.0).collect();
-        let (publication, slot) = (options.publication.as_str(), options.slot.as_str());
-        let row = self
-            .query_one(OPERATION, &sql, &[&publication, &slot, &tables])
-            .await?;
+        let tables = array_text(tables.iter().map(|table| table.0));
+        let values = [
+            options.publication.as_str(),
+            options.slot.as_str(),
+            tables.as_str(),
+        ]
+        .map(Some);
+        let rows = self.query_repeated(OPERATION, &sql, &values).await?;
+        let row = only_row(OPERATION, rows)?;
+
         let invalid = |error: serde_json::Error| SourceError::Protocol {
             doing: OPERATION,
             what: error.to_string(),

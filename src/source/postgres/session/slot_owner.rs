@@ -128,7 +128,10 @@ impl Database {
         let operation = "looking up the connectors on record";
 
         let mut slots = Vec::new();
-        for row in self.query(operation, sql, &[&RECORD_START]).await? {
+        for row in self
+            .query_repeated(operation, sql, &[Some(RECORD_START)])
+            .await?
+        {
             let Ok(publication) = PublicationName::new(row.get::<_, &str>(0)) else {
                 continue;
             };
@@ -149,7 +152,7 @@ impl Database {
         let sql = "SELECT slot_name::text FROM pg_catalog.pg_replication_slots
                    WHERE NOT active AND plugin = 'pgoutput' AND database = pg_catalog.current_database() ORDER BY 1";
         let rows = self
-            .query("looking for slots without a reader", sql, &[])
+            .query_repeated("looking for slots without a reader", sql, &[])
             .await?;
         Ok(rows
             .iter()

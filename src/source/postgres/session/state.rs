@@ -43,7 +43,7 @@ impl Database {
         );
         let name = options.publication.as_str();
         let rows = self
-            .query("reading the connector's state", &sql, &[&name, &role])
+            .query_repeated("reading the connector's state", &sql, &[Some(name), role])
             .await?;
 
         let mut comments = StateComments::default();

@@ -24,9 +24,11 @@ impl Database {
     }
 
     async fn is_read_only_by_default(&self) -> Result<bool, SourceError> {
-        let sql = "SELECT reset_val FROM pg_catalog.pg_settings WHERE name = 'default_transaction_read_only'";
+        // NULL selects the default, until the statement ends. `pg_settings` would list every setting.
+        let sql =
+            "SELECT pg_catalog.set_config('default_transaction_read_only', NULL, true) = 'on'";
         let operation = "checking whether the server is read-only";
-        let rows = self.query_text_rows(operation, sql).await?;
-        Ok(rows.first().and_then(|row| row.get(0)) == Some("on"))
+        let rows = self.query_repeated(operation, sql, &[]).await?;
+        Ok(rows.first().is_some_and(|row| row.get(0)))
     }
 }

@@ -3,13 +3,11 @@
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
-use tokio_postgres::types::ToSql;
 
 use super::slot::DEAD_CLIENT_DETECTION;
 use crate::model::{ExponentialBackoff, SlotName};
-use crate::source::postgres::connect::login::wait_for_shutdown;
 use crate::source::postgres::session::inspect::slot_mark;
-use crate::source::postgres::{Database, SourceError, SourceOptions};
+use crate::source::postgres::{Database, SourceError};
 
 /// Maximum interval between slot checks. Early checks are more frequent, because a consumer that
 /// has just exited holds the slot briefly. Waiting on a lock instead would hold back vacuum.
@@ -26,16 +24,6 @@ pub(super) fn standby_lock_key(slot: &SlotName) -> String {
 }
 
 impl Database {
-    /// Waits like [`wait_for_free_slot`](Self::wait_for_free_slot), but also fails if the server is
-    /// shutting down. The caller must then close this session, because a smart shutdown waits for it.
-    pub(crate) async fn stand_by(&self, options: &SourceOptions) -> Result<(), SourceError> {
-        tokio::select! {
-            outcome = self.wait_for_free_slot(&options.slot) => outcome,
-            // Boxed because the probe contains a whole handshake.
-            error = Box::pin(wait_for_shutdown(options, self.server())) => Err(error),
-        }
-    }
-
     /// Waits until the slot is inactive or has been dropped. While waiting, this session is listed
     /// as a standby of the slot.
     ///
@@ -48,17 +36,14 @@ impl Database {
         let sql = "SELECT pg_catalog.pg_advisory_lock_shared(pg_catalog.hashtextextended($1, 0))";
         let lock_key = standby_lock_key(slot);
         self.query(OPERATION, sql, &[&lock_key]).await?;
-        let active_query = self
-            .prepare(
-                OPERATION,
-                "SELECT FROM pg_catalog.pg_replication_slots WHERE slot_name = $1::text::name AND active",
-            )
-            .await?;
-        let name = slot.as_str();
+
+        // The view `pg_replication_slots` would add a join to each of these frequent queries.
+        let sql =
+            "SELECT FROM pg_catalog.pg_get_replication_slots() WHERE slot_name = $1 AND active";
+        let values = [Some(slot.as_str())];
         let mut intervals = ExponentialBackoff::new(INITIAL_POLL_INTERVAL, MAX_POLL_INTERVAL);
         loop {
-            let parameters: [&(dyn ToSql + Sync); 1] = [&name];
-            let query = self.query_prepared(OPERATION, &active_query, &parameters);
+            let query = self.query_repeated(OPERATION, sql, &values);
             let rows = timeout(QUERY_TIMEOUT, query).await.unwrap_or_else(|_| {
                 let server = self.server();
                 let message = format!("PostgreSQL at {server} is not responding");
@@ -69,6 +54,7 @@ impl Database {
             }
             sleep(intervals.next_delay()).await;
         }
+
         let sql = "SELECT pg_catalog.pg_advisory_unlock_shared(pg_catalog.hashtextextended($1, 0))";
         self.query(OPERATION, sql, &[&lock_key]).await?;
         Ok(())

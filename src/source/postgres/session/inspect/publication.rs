@@ -151,10 +151,23 @@ impl PublicationFacts {
         options: &SourceOptions,
         role: Option<&str>,
     ) -> Result<Option<Self>, SourceError> {
+        let Some(settings) = Self::read_settings(database, options, role).await? else {
+            return Ok(None);
+        };
+        let tables = published_tables(database, options).await?;
+        Ok(Some(Self { tables, ..settings }))
+    }
+
+    /// Like [`Self::read`], but leaves the list of tables empty.
+    pub(super) async fn read_settings(
+        database: &Database,
+        options: &SourceOptions,
+        role: Option<&str>,
+    ) -> Result<Option<Self>, SourceError> {
         const OPERATION: &str = "looking up the publication";
         let publication = &options.publication;
         let rows = database
-            .query(
+            .query_repeated(
                 OPERATION,
                 // A transaction older than the slot's catalog_xmin is visible to every snapshot
                 // that the slot can need. If other slots exist, a new slot inherits the oldest
@@ -173,13 +186,12 @@ impl PublicationFacts {
                  FROM pg_catalog.pg_publication p
                  LEFT JOIN pg_catalog.pg_roles r ON r.rolname = coalesce($3::text, current_user::text)
                  WHERE p.pubname = $1",
-                &[&publication.as_str(), &options.slot.as_str(), &role],
+                &[Some(publication.as_str()), Some(options.slot.as_str()), role],
             )
             .await?;
         let Some(row) = rows.first() else {
             return Ok(None);
         };
-        let tables = published_tables(database, options).await?;
         Ok(Some(Self {
             all_tables: row.get(0),
             inserts: row.get(1),
@@ -191,7 +203,7 @@ impl PublicationFacts {
             older_than_slot: row.get(7),
             truncates: row.get(8),
             generated_columns: row.get(9),
-            tables,
+            tables: Vec::new(),
         }))
     }
 }

@@ -182,7 +182,7 @@ impl Database {
     pub async fn slot_facts(&self, slot: &SlotName) -> Result<Option<SlotFacts>, SourceError> {
         const OPERATION: &str = "looking up the replication slot";
         let rows = self
-            .query(
+            .query_repeated(
                 OPERATION,
                 "SELECT (to_jsonb(s) || jsonb_build_object(
                             'here', pg_catalog.current_database(),
@@ -211,7 +211,7 @@ impl Database {
                  LEFT JOIN pg_catalog.pg_stat_activity a ON a.pid = s.active_pid
                  LEFT JOIN pg_catalog.pg_stat_replication r ON r.pid = s.active_pid
                  WHERE s.slot_name = $1",
-                &[&slot.as_str(), &standby_lock_key(slot)],
+                &[Some(slot.as_str()), Some(standby_lock_key(slot).as_str())],
             )
             .await?;
         let Some(row) = rows.first() else {
