@@ -45,6 +45,7 @@ mod sql_reader;
 mod stream_reader;
 mod summary;
 mod testbed;
+mod wal_cost;
 
 use std::path::PathBuf;
 
@@ -73,7 +74,7 @@ struct BenchOptions {
     #[arg(long, visible_alias = "turns", default_value_t = 3)]
     runs: usize,
     /// Benchmarks to run: drain, polling-drain, polling-latency, polling-idle, polling-cost, mapped-bare,
-    /// mapped-large, mapped-history, changes, audit, rabbitmq, mysql, latency, crash, idle. `polling` and
+    /// mapped-large, mapped-history, changes, audit, wal-cost, rabbitmq, mysql, latency, crash, idle. `polling` and
     /// `mapped` select all with that prefix. Default: all.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
@@ -188,6 +189,9 @@ async fn measure(options: &BenchOptions) {
     }
     if options.includes_benchmark("audit") {
         audit::measure(&testbed, options).await;
+    }
+    if options.includes_benchmark("wal-cost") {
+        Box::pin(wal_cost::measure(&testbed, options)).await;
     }
 
     testbed.move_server().await;

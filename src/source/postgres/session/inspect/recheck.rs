@@ -42,7 +42,8 @@ FROM spellings WHERE rest = ''"#;
 /// The checksum of the names of all tables, any of which a pattern may match.
 const ALL_NAMES: &str = "
 SELECT sum(pg_catalog.hashnameextended(relname, oid::bigint << 32 | relnamespace::bigint))
-       + (SELECT sum(pg_catalog.hashnameextended(nspname, oid::bigint)) FROM pg_catalog.pg_namespace)
+       + (SELECT sum(pg_catalog.hashnameextended(nspname, oid::bigint))
+          FROM pg_catalog.pg_namespace WHERE NOT pg_catalog.starts_with(nspname, 'pg_'))
 FROM pg_catalog.pg_class WHERE relkind IN ('r', 'p') AND relpersistence <> 't'";
 
 /// Selects these tables with their partitions, children and ancestors.
