@@ -59,7 +59,7 @@ pub enum RelayError {
     },
     /// The server fails on the same row every time the table is read.
     #[error(
-        "could not read rows from table {table}{}: {why}; correct the offending row",
+        "could not read rows from table {table}{}: {why}; if a row causes this error, correct that row",
         .behind.as_ref().map(|event| format!(" after event {event}")).unwrap_or_default()
     )]
     Rows {

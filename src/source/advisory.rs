@@ -22,22 +22,30 @@ pub(crate) trait QueryError: Display {
     /// Returns the failure if a row can have caused it. The server's text may then quote that row.
     fn to_row_failure(&self) -> Option<RowFailure>;
 
-    /// Returns the finding that `subject` is unknown, if this is a refusal. The subject completes
-    /// "Could not check", as in "the indexes of table outbox".
-    fn to_unknown(&self, subject: impl Display) -> Option<Finding> {
-        if !self.is_refusal() {
-            return None;
-        }
-
-        let reason = match self.to_row_failure() {
+    /// Returns the error's text, without any value of a row.
+    fn to_safe_text(&self) -> String {
+        match self.to_row_failure() {
             Some(RowFailure::Refused(reason)) => reason,
             _ => self.to_string(),
-        };
-        Some(Finding::unknown(
-            format!("Could not check {subject}: {reason}."),
-            advice("delivery does not depend on this check; to restore it, correct that error"),
-        ))
+        }
     }
+
+    /// Returns the finding that `subject` is [`unchecked`], if this is a refusal.
+    fn to_unknown(&self, subject: impl Display) -> Option<Finding>
+    where
+        Self: Sized,
+    {
+        self.is_refusal().then(|| unchecked(subject, self))
+    }
+}
+
+/// Returns the finding for a query that has failed. The subject completes "Could not check", as in
+/// "the indexes of table outbox".
+pub(crate) fn unchecked(subject: impl Display, error: &impl QueryError) -> Finding {
+    Finding::unknown(
+        format!("Could not check {subject}: {}.", error.to_safe_text()),
+        advice("delivery does not depend on this check; to restore it, correct that error"),
+    )
 }
 
 impl QueryError for DatabaseError {
@@ -56,6 +64,19 @@ pub(crate) trait Advisory<T, E> {
     /// returns `None`. Any other error remains, so that the caller reconnects.
     fn or_unknown(self, subject: impl Display, findings: &mut Vec<Finding>)
     -> Result<Option<T>, E>;
+
+    /// Like [`Self::or_unknown`], and logs the finding. It is for a query that is not repeated.
+    fn or_log(self, subject: impl Display) -> Result<Option<T>, E>
+    where
+        Self: Sized,
+    {
+        let mut unknown = Vec::new();
+        let answer = self.or_unknown(subject, &mut unknown)?;
+        for finding in unknown {
+            tracing::info!("{finding}.");
+        }
+        Ok(answer)
+    }
 }
 
 impl<T, E: QueryError> Advisory<T, E> for Result<T, E> {

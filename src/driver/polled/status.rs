@@ -14,6 +14,7 @@ use crate::ops::BlockerView;
 use crate::relay::{
     BacklogReport, Failure, PolledOutboxes, TableGuard, diagnose_polled_tables, name_dead_rows,
 };
+use crate::source::advisory::Advisory;
 use crate::source::poll::interface::PollSession;
 use crate::source::poll::{Backlog, Instance, OpenTransaction, TableMapping};
 
@@ -21,7 +22,7 @@ use crate::source::poll::{Backlog, Instance, OpenTransaction, TableMapping};
 #[derive(Debug, Serialize)]
 struct PolledStatus {
     /// The sum over the tables, under the name that every source uses.
-    pending_events: u64,
+    pending_events: Option<u64>,
     pending_events_more: bool,
     tables: Vec<TableStatus>,
     /// Problems that prevent or delay delivery.
@@ -40,14 +41,15 @@ struct PolledStatus {
 #[derive(Debug, Serialize)]
 struct TableStatus {
     table: String,
-    pending_rows: u64,
+    /// Null, like the other counts, if the server refuses to count.
+    pending_rows: Option<u64>,
     /// Whether `pending_rows` is only a lower bound.
     pending_rows_more: bool,
     /// Age of the oldest pending row; null if the table has no timestamp column.
     oldest_pending_seconds: Option<f64>,
-    dead_rows: u64,
+    dead_rows: Option<u64>,
     /// The pending rows that have been rejected, and are retried.
-    rejected_rows: u64,
+    rejected_rows: Option<u64>,
     /// The rows that are neither pending, delivered nor dead; null if a partial search found none.
     stranded_rows: Option<u64>,
     /// Whether only a part of the table was searched for them.
@@ -107,7 +109,7 @@ async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, Failure> {
         .chain(peers.iter().flatten())
         .filter(is_blocking);
     let mut status = PolledStatus {
-        pending_events: 0,
+        pending_events: None,
         pending_events_more: false,
         dead_rows: Vec::new(),
         causes: causes_of(problems.clone()),
@@ -121,51 +123,17 @@ async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, Failure> {
             .ok(),
     };
     for table in &outboxes.tables {
-        let session = &*outboxes.session;
-        let report = BacklogReport::fetch(session, table).await?;
-        let problems = report.problems(table, config.polling);
-        status.causes.extend(report.causes());
-        let doubt = table.age_doubt().filter(|_| report.has_unknown_age(table));
-        let problems = problems.iter().chain(doubt);
-        status.problems.extend(problems.map(Finding::to_string));
-        let default_mark = table.default_mark_warning();
-        status
-            .causes
-            .extend(default_mark.as_ref().and_then(|warning| warning.cause));
-        status
-            .warnings
-            .extend(default_mark.as_ref().map(Finding::to_string));
-
-        let lists_ignored = config.common.is_set(MappingOptions::IGNORED);
-        let list =
-            if table.should_send_any(&report.stranded, config.polling.instances, lists_ignored) {
-                &mut status.problems
-            } else {
-                &mut status.warnings
-            };
-        list.extend(report.stranded_findings.iter().map(Finding::to_string));
-        let table_status = TableStatus::fetch(session, table, &report, config.polling).await?;
-        let frozen = session.find_frozen_instance(table).await?;
-        status
-            .causes
-            .extend(frozen.as_ref().map(|_| Cause::InstanceFrozen));
-        status.problems.extend(frozen);
-
-        if table_status.dead_rows > 0 {
-            status
-                .dead_rows
-                .extend(name_dead_rows(session, table).await?);
-        }
-        status.pending_events += table_status.pending_rows;
-        status.pending_events_more |= table_status.pending_rows_more;
-        status.tables.push(table_status);
+        status.add_table(&*outboxes.session, table, config).await?;
     }
+    status.pending_events = status.tables.iter().map(|table| table.pending_rows).sum();
     Ok(status)
 }
 
 impl TableStatus {
     fn oldest_row(&self) -> OldestEvent {
-        OldestEvent::of_rows(self.pending_rows, self.oldest_pending_seconds)
+        self.pending_rows.map_or(OldestEvent::Unknown, |count| {
+            OldestEvent::of_rows(count, self.oldest_pending_seconds)
+        })
     }
 
     fn has_publisher(&self) -> Option<bool> {
@@ -177,31 +145,37 @@ impl TableStatus {
         )
     }
 
-    async fn fetch(
-        session: &dyn PollSession,
+    fn new(
         table: &TableMapping,
-        report: &BacklogReport,
+        report: Option<&BacklogReport>,
+        instances: Option<Vec<Instance>>,
         polling: &Polling,
-    ) -> Result<Self, Failure> {
-        let (backlog, stranded) = (report.backlog, &report.stranded);
-        let instances = session.instances(table).await?;
-        Ok(Self {
+    ) -> Self {
+        let backlog = report.map(|report| report.backlog);
+        let stranded = report.map(|report| &report.stranded);
+        Self {
             table: table.name().to_string(),
-            pending_rows: backlog.pending,
-            pending_rows_more: backlog.pending >= Backlog::MAX_COUNT,
-            oldest_pending_seconds: table.has_creation_time().then_some(backlog.oldest),
-            dead_rows: backlog.dead,
-            rejected_rows: report.rejected,
-            stranded_rows: (stranded.count > 0 || !stranded.is_partial).then_some(stranded.count),
-            stranded_rows_partial: stranded.is_partial,
-            stranded_rows_by_state: stranded.by_state.clone(),
-            stranded_text: stranded.to_string(),
+            pending_rows: backlog.map(|backlog| backlog.pending),
+            pending_rows_more: backlog.is_some_and(|backlog| backlog.pending >= Backlog::MAX_COUNT),
+            oldest_pending_seconds: backlog
+                .filter(|_| table.has_creation_time())
+                .map(|backlog| backlog.oldest),
+            dead_rows: backlog.map(|backlog| backlog.dead),
+            rejected_rows: report.map(|report| report.rejected),
+            stranded_rows: stranded
+                .filter(|rows| rows.count > 0 || !rows.is_partial)
+                .map(|rows| rows.count),
+            stranded_rows_partial: stranded.is_none_or(|rows| rows.is_partial),
+            stranded_rows_by_state: stranded
+                .map(|rows| rows.by_state.clone())
+                .unwrap_or_default(),
+            stranded_text: stranded.map_or("unknown".to_owned(), ToString::to_string),
             instances: instances.map(|instances| {
                 let instances = instances.into_iter();
                 let status = |instance| InstanceStatus::new(instance, polling.instances);
                 instances.map(status).collect()
             }),
-        })
+        }
     }
 }
 
@@ -240,6 +214,70 @@ impl InstanceStatus {
 }
 
 impl PolledStatus {
+    async fn add_table(
+        &mut self,
+        session: &dyn PollSession,
+        table: &TableMapping,
+        config: PollConfig<'_>,
+    ) -> Result<(), Failure> {
+        let subject = |part: &str| format!("the {part} of table {}", table.name());
+        let mut warnings = Vec::from_iter(table.default_mark_warning());
+
+        let report = BacklogReport::fetch(session, table).await;
+        let report = report.or_unknown(subject("backlog"), &mut warnings)?;
+        if let Some(report) = &report {
+            self.add_problems(table, report, config);
+        }
+
+        let instances = session.instances(table).await;
+        let instances = instances.or_unknown(subject("instances"), &mut warnings)?;
+        let frozen = session.find_frozen_instance(table).await;
+        if let Some(frozen) = frozen
+            .or_unknown(subject("publisher"), &mut warnings)?
+            .flatten()
+        {
+            self.causes.push(Cause::InstanceFrozen);
+            self.problems.push(frozen);
+        }
+
+        let status = TableStatus::new(table, report.as_ref(), instances.flatten(), config.polling);
+        if status.dead_rows > Some(0) {
+            let named = name_dead_rows(session, table).await;
+            let named = named.or_unknown(subject("dead rows"), &mut warnings)?;
+            self.dead_rows.extend(named.unwrap_or_default());
+        }
+
+        self.causes
+            .extend(warnings.iter().filter_map(|warning| warning.cause));
+        self.warnings
+            .extend(warnings.iter().map(Finding::to_string));
+        self.pending_events_more |= status.pending_rows_more;
+        self.tables.push(status);
+        Ok(())
+    }
+
+    fn add_problems(
+        &mut self,
+        table: &TableMapping,
+        report: &BacklogReport,
+        config: PollConfig<'_>,
+    ) {
+        let problems = report.problems(table, config.polling);
+        let doubt = table.age_doubt().filter(|_| report.has_unknown_age(table));
+        self.causes.extend(report.causes());
+        self.problems
+            .extend(problems.iter().chain(doubt).map(Finding::to_string));
+
+        let lists_ignored = config.common.is_set(MappingOptions::IGNORED);
+        let list =
+            if table.should_send_any(&report.stranded, config.polling.instances, lists_ignored) {
+                &mut self.problems
+            } else {
+                &mut self.warnings
+            };
+        list.extend(report.stranded_findings.iter().map(Finding::to_string));
+    }
+
     fn backlog(&self) -> SourceBacklog {
         let oldest = self.tables.iter().map(TableStatus::oldest_row).max();
         SourceBacklog {
@@ -254,6 +292,9 @@ impl PolledStatus {
     }
 
     fn to_text(&self) -> String {
+        let rows = |count: Option<u64>| {
+            count.map_or("unknown".to_owned(), |count| quantity(count, "row", "rows"))
+        };
         let mut lines = Vec::new();
         for table in &self.tables {
             let lower_bound_suffix = match table.pending_rows_more {
@@ -261,10 +302,10 @@ impl PolledStatus {
                 false => "",
             };
             let age_suffix = match table.oldest_pending_seconds {
-                Some(seconds) if table.pending_rows > 0 => {
+                Some(seconds) if table.pending_rows > Some(0) => {
                     format!(", oldest is {seconds:.0} s old")
                 }
-                None if table.pending_rows > 0 => {
+                None if table.pending_rows > Some(0) => {
                     ", age unknown (no creation time column)".to_owned()
                 }
                 _ => String::new(),
@@ -273,12 +314,9 @@ impl PolledStatus {
                 format!("table           {}", table.table),
                 format!(
                     "pending         {}{lower_bound_suffix}{age_suffix}",
-                    quantity(table.pending_rows, "row", "rows")
+                    rows(table.pending_rows)
                 ),
-                format!(
-                    "dead            {}",
-                    quantity(table.dead_rows, "row", "rows")
-                ),
+                format!("dead            {}", rows(table.dead_rows)),
             ]);
             if table.stranded_rows != Some(0) {
                 lines.push(format!("stranded        {}", table.stranded_text));

@@ -105,10 +105,14 @@ pub(super) async fn check_database(
     findings.extend(or_unknown(cleanup, "delivered rows can be deleted"));
     let standbys = check_standby_lag(&database, &source.slot).await;
     findings.extend(or_unknown(standbys, "a standby holds back events"));
+    if facts.role.is_none() {
+        let role = database.role_facts(None).await.map(|_| None::<Finding>);
+        findings.extend(or_unknown(role, "the role has the required privileges"));
+    }
     let can_replicate = facts
         .role
         .as_ref()
-        .is_some_and(|role| role.superuser || role.replication);
+        .is_none_or(|role| role.superuser || role.replication);
     // Without the privilege, the login would fail for a reason that has already been reported.
     if can_replicate && let Err(error) = try_replication_login(source, database.server()).await {
         findings.push(diagnose_replication_login(&error, source));

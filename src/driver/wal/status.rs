@@ -19,6 +19,7 @@ use crate::relay::{
     ExpectedGap, GapForecast, GapList, WalState, WalStore, check_slot_owner, find_slot_owner,
     inspect_server,
 };
+use crate::source::advisory::Advisory;
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{
     Database, Facts, FirstStartFacts, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError,
@@ -76,7 +77,12 @@ async fn fetch_status(
     let mut facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
     let store = WalStore::for_command(config);
     let state = store.attach(&database, &mut facts.stream).await?;
-    let standby_finding = check_standby_lag(&database, &source.slot).await?;
+
+    let mut unchecked = Vec::new();
+    let standby_finding = check_standby_lag(&database, &source.slot).await;
+    let standby_finding = standby_finding
+        .or_unknown("the standbys", &mut unchecked)?
+        .flatten();
 
     let unknown = |reason| (Pending::Unknown(reason), OldestEvent::Unknown);
     let (pending, oldest) = match &standby_finding {
@@ -98,7 +104,11 @@ async fn fetch_status(
         Err(error) => vec![ExpectedGap::undetermined(&error.to_string())],
     });
 
-    let is_claimed = !status.exists && database.is_slot_claimed(&source.slot).await?;
+    let mut is_claimed = false;
+    if !status.exists {
+        let claim = database.is_slot_claimed(&source.slot).await;
+        is_claimed = claim.or_unknown("for a running snapshot", &mut unchecked)? == Some(true);
+    }
     status.add_first_start(&facts, &first_start, is_claimed, config);
 
     let owner = find_slot_owner(&database, &store).await?;
@@ -107,6 +117,7 @@ async fn fetch_status(
     let problems = refusal.iter().chain(&conversion).chain(&standby_finding);
     status.causes.extend(causes_of(problems.clone()));
     status.problems.extend(problems.map(Finding::to_string));
+    status.warnings = unchecked.iter().map(Finding::to_string).collect();
     Ok(status)
 }
 
@@ -154,6 +165,9 @@ struct SlotStatus {
     server_version: i32,
     /// Problems with the slot.
     problems: Vec<String>,
+    /// What could not be checked. It does not affect the exit code.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
     /// The open gaps that are stored.
     gaps: Vec<GapView>,
     /// The periods that the next start will audit. Unless routine, they are also in `problems`.
@@ -252,6 +266,7 @@ impl SlotStatus {
             server_version: version,
             problems: problems.iter().map(Finding::to_string).collect(),
             gaps,
+            warnings: Vec::new(),
             expected_gaps: Vec::new(),
             unverified,
             causes,

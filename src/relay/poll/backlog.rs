@@ -5,7 +5,6 @@ use std::time::Duration;
 use crate::config::{OnRefusal, Polling};
 use crate::model::finding::Finding;
 use crate::model::{Blocker, Cause, OldestEvent, Outbox, Problem, advice, quantity};
-use crate::relay::error::Failure;
 use crate::source::DatabaseError;
 use crate::source::poll::interface::PollSession;
 use crate::source::poll::{
@@ -32,7 +31,7 @@ impl BacklogReport {
     pub(crate) async fn fetch(
         session: &dyn PollSession,
         table: &TableMapping,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, DatabaseError> {
         Self::fetch_within(session, table, SEARCH_TIME).await
     }
 
@@ -41,7 +40,7 @@ impl BacklogReport {
         session: &dyn PollSession,
         table: &TableMapping,
         search_time: Duration,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, DatabaseError> {
         let table = &mut table.clone();
         if let Some(evaluator) = session.evaluator() {
             table.sample_failing_rows(evaluator).await?;

@@ -10,6 +10,7 @@ use crate::config::{PollConfig, Polling};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{RelationId, advice};
 use crate::relay::error::Failure;
+use crate::source::advisory::unchecked;
 use crate::source::poll::interface::PollSession;
 use crate::source::poll::{OpenTransaction, TableMapping};
 use crate::source::report_during;
@@ -73,38 +74,48 @@ async fn check_session(
         let peers = guard.check(session, &inspection.tables).await;
         findings.extend(peers.unwrap_or_else(|unknown| vec![unknown]));
     }
+
     let mut routes = Vec::new();
+    let mut unknown = Vec::new();
     for table in &inspection.tables {
+        let name = table.name();
         match BacklogReport::fetch_within(session, table, search_time).await {
             Ok(report) => {
                 findings.extend(describe_backlog(table, &report, config.polling));
                 backlogs.push((table.relation().id, report));
             }
-            // The findings already report why the table cannot be read.
-            Err(_) if has_errors => {}
-            Err(error) => findings.push(unknown(
-                &format!("rows of table {} are late or dead", table.name()),
+            Err(error) => unknown.push(unchecked(
+                format!("for late or dead rows in table {name}"),
                 &error,
             )),
         }
+
         findings.extend(retention::preview(session, config.common, table).await);
         findings.extend(session.check_table(table).await?);
         if !config.common.router.has_fixed_topic() {
-            routes.extend(session.sample_routes(table).await.unwrap_or_default());
+            match session.sample_routes(table).await {
+                Ok(sample) => routes.extend(sample),
+                Err(error) => unknown.push(unchecked(
+                    format!("the destinations of table {name}"),
+                    &error,
+                )),
+            }
         }
     }
+
     match session.open_transactions(&inspection.tables).await {
         Ok(transactions) => findings.extend(transactions.iter().map(OpenTransaction::to_finding)),
-        Err(error) => findings.push(unknown("an open transaction slows polling", &error.into())),
+        Err(error) => findings.push(unchecked(
+            "whether an open transaction slows polling",
+            &error,
+        )),
+    }
+
+    // An error already reports why the tables cannot be read.
+    if !has_errors {
+        findings.extend(unknown);
     }
     Ok((findings, routes))
-}
-
-fn unknown(question: &str, error: &Failure) -> Finding {
-    Finding::warning(
-        format!("It is unknown whether {question}: {error}."),
-        advice("fix the cause, and run outboxd check again"),
-    )
 }
 
 fn describe_backlog(

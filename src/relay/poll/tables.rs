@@ -36,6 +36,8 @@ pub(super) struct CatalogWatch {
     version: Option<String>,
     /// Why some tables are not polled.
     problem: Option<Problem>,
+    /// Whether the inspection is repeated even if the catalog does not change.
+    is_provisional: bool,
     inspected_at: Instant,
     checked_at: Instant,
     pace: Pace,
@@ -55,7 +57,7 @@ impl CatalogWatch {
     pub(super) async fn is_outdated(&mut self, session: &dyn PollSession) -> Result<bool, Failure> {
         self.checked_at = clock::now();
         let is_retry_due = clock::elapsed(self.inspected_at) >= scale_interval(PROBLEM_INTERVAL);
-        if self.problem.is_some() && is_retry_due {
+        if self.is_provisional && is_retry_due {
             return Ok(true);
         }
 
@@ -144,6 +146,11 @@ impl PolledTables {
         let now = clock::now();
         let watch = CatalogWatch {
             version,
+            is_provisional: problem.is_some()
+                || self
+                    .list
+                    .iter()
+                    .any(|table| table.mapping.has_unexamined_defaults()),
             problem,
             inspected_at: now,
             checked_at: now,
@@ -160,7 +167,7 @@ impl PolledTables {
             let text = text.trim_end_matches(';');
             match finding.severity {
                 Severity::Error => tracing::error!("{text}. The other tables are still polled."),
-                // These are doubts about the order of rows or an index, which need no action.
+                // Delivery does not depend on these.
                 Severity::Unknown => tracing::info!("{text}."),
                 _ => tracing::warn!("{text}."),
             }

@@ -44,8 +44,8 @@ pub(crate) use younger_slot::younger_slot_warning;
 use isolation::{ErrorScope, ScopedFindings, isolate};
 
 use crate::config::PostgresSettings;
-use crate::model::Cause;
 use crate::model::finding::{Finding, Severity};
+use crate::model::{Cause, advice};
 use crate::source::postgres::{Facts, FirstStartFacts, ServerFacts, StreamFacts};
 
 /// Checks the server's settings and limits for a connector whose slot does not exist yet.
@@ -53,13 +53,24 @@ pub(crate) fn check_server(server: &ServerFacts) -> Vec<Finding> {
     server::findings(server, None)
 }
 
-/// Like [`check_start`], for a caller that has not looked for a holding slot.
+/// Like [`check_start`], for a caller that has not looked for a holding slot, and may be connected
+/// as another role.
 pub(crate) fn check_database(
     facts: &Facts,
     config: &PostgresSettings,
     slot_use: SlotUse,
 ) -> Vec<Finding> {
-    check_start(facts, &FirstStartFacts::default(), config, slot_use)
+    let mut findings = check_start(facts, &FirstStartFacts::default(), config, slot_use);
+    if facts.role.is_none() {
+        findings.push(Finding::error(
+            format!(
+                "Role {} does not exist, or cannot be inspected.",
+                config.source.user
+            ),
+            advice("create the role; `outboxd setup` prints the SQL"),
+        ));
+    }
+    findings
 }
 
 /// Runs all database checks.

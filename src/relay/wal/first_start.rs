@@ -17,6 +17,7 @@ use crate::ops;
 use crate::relay::error::Failure;
 use crate::relay::gaps::wal::Gaps;
 use crate::relay::stop::Stop;
+use crate::source::advisory::Advisory;
 use crate::source::postgres::{
     FirstStartFacts, OutboxFacts, PublicationAutocreate, SlotReader, SlotSession, SnapshotMode,
     SourceError, SourceOptions, StreamFacts,
@@ -147,7 +148,10 @@ impl<'c> FirstStart<'c> {
     ) -> Result<Option<PendingSnapshot>, Failure> {
         let config = self.config;
         let source = &config.source;
-        let (count, total) = count_existing_rows(&*session, source, &stream.tables).await?;
+        let counted = count_existing_rows(&*session, &stream.tables).await;
+        let counted = counted.or_log("the number of existing rows")?;
+        let (count, total) =
+            counted.unwrap_or_else(|| (Some("an unknown number of rows".to_owned()), 0));
         let held = self.prepare(&*session, stream, facts, None).await?;
 
         if let Some(held) = held
@@ -376,25 +380,14 @@ async fn prepare_publication(
 /// a lower bound of their number.
 async fn count_existing_rows(
     database: &dyn SlotSession,
-    options: &SourceOptions,
     tables: &[OutboxFacts],
-) -> Result<(Option<String>, u64), Failure> {
+) -> Result<(Option<String>, u64), SourceError> {
     let (mut counts, mut total) = (Vec::new(), 0);
     let mut tables = database.outboxes_with_data(tables).await?.into_iter();
     while counts.len() < MAX_LISTED_NAMES
         && let Some(OutboxFacts { table, .. }) = tables.next()
     {
-        let count = match database.count_rows(table, COUNT_LIMIT).await {
-            Ok(count) => count,
-            // Without the SELECT privilege, the rows that will not be sent cannot be counted.
-            Err(error)
-                if error.sqlstate() == Some("42501")
-                    && options.snapshot == SnapshotMode::NoData =>
-            {
-                continue;
-            }
-            Err(error) => return Err(error.into()),
-        };
+        let count = database.count_rows(table, COUNT_LIMIT).await?;
         if count == 0 {
             continue;
         }

@@ -9,6 +9,7 @@ use crate::model::finding::Finding;
 use crate::model::{Cause, Lsn, SlotName, advice, format_size, sql};
 use crate::relay::gaps::ledger::KnownTables;
 use crate::relay::gaps::wal::{Stored, WalStore};
+use crate::source::advisory::Advisory;
 use crate::source::postgres::findings::idle_slot;
 use crate::source::postgres::{
     RecordedSlot, SlotFacts, SlotSession, SourceError, SourceOptions, StreamFacts,
@@ -31,6 +32,8 @@ pub(crate) struct FormerSlots {
     recorded: Vec<FormerSlot>,
     /// The other slots that have neither a reader nor a record, if the connector has no store.
     unrecorded: Vec<SlotName>,
+    /// The finding that the slots without a reader could not be listed, if that is so.
+    pub(super) unknown: Vec<Finding>,
 }
 
 impl FormerSlot {
@@ -110,9 +113,12 @@ impl FormerSlots {
     ) -> Result<Self, SourceError> {
         let config = store.config();
         let records = store.recorded_slots(database).await?;
-        let idle = database.idle_slots().await?;
+        let mut unknown = Vec::new();
+        let idle = database.idle_slots().await;
+        let idle = idle.or_unknown("for slots without a reader", &mut unknown)?;
+
         // Without a store, the connector leaves no record, so any of these slots may be its own.
-        let mut unrecorded = idle.clone();
+        let mut unrecorded = idle.clone().unwrap_or_default();
         unrecorded.retain(|_| !store.can_store());
         for known in records
             .iter()
@@ -138,7 +144,11 @@ impl FormerSlots {
             let difference = own.compare(&record.owner);
             let changes = [difference.name, difference.tables, difference.destination];
             let is_similar = changes.iter().filter(|has_changed| **has_changed).count() <= 1;
-            if !is_similar && !idle.contains(&record.name) {
+            if !is_similar
+                && idle
+                    .as_ref()
+                    .is_some_and(|idle| !idle.contains(&record.name))
+            {
                 continue;
             }
 
@@ -156,6 +166,7 @@ impl FormerSlots {
         Ok(Self {
             recorded: slots,
             unrecorded,
+            unknown,
         })
     }
 
@@ -194,6 +205,7 @@ impl FormerSlots {
 
         let unrecorded = self.unrecorded.iter();
         findings.extend(unrecorded.map(|slot| idle_slot(slot, &format!("slot.name={slot}"))));
+        findings.extend(self.unknown.iter().cloned());
         findings
     }
 

@@ -296,8 +296,9 @@ impl WalPreflight<'_, '_> {
         }
 
         self.warning_log.log_warnings(&all_findings);
-        self.warning_log
-            .log_notes(findings::describe_ignored_tables(stream));
+        let mut notes = findings::describe_ignored_tables(stream);
+        notes.extend(former_slots.unknown.iter().map(Finding::to_string));
+        self.warning_log.log_notes(notes);
         if let Some(error) = self
             .schema_guard
             .evaluate(&all_findings, stream.slot.as_ref())

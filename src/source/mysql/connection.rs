@@ -190,7 +190,9 @@ impl Connection {
         let outcome = self.exchange(&mut client, sql, visitor).boxed().await;
         let is_usable = !outcome.as_ref().is_err_and(mysql_async::Error::is_fatal);
         *slot = is_usable.then_some(client);
-        outcome.map_err(|error| convert(error, &self.server.address, RUNNING))
+        outcome.map_err(|error| {
+            convert(error, &self.server.address, RUNNING).during(describe_statement(sql))
+        })
     }
 
     async fn exchange(
@@ -227,6 +229,17 @@ impl Connection {
 
 type Visitor<'a> = dyn FnMut(TextRow) -> ControlFlow<()> + Send + 'a;
 
+/// Names a statement by its start, up to the first condition or text, which can have a row's values.
+fn describe_statement(sql: &str) -> String {
+    const MAX_WORDS: usize = 8;
+    let is_harmless = |word: &&str| !["WHERE", "IN", "="].contains(word) && !word.contains('\'');
+
+    let words = sql.split_whitespace().take_while(is_harmless);
+    let start = Vec::from_iter(words.take(MAX_WORDS)).join(" ");
+    let ellipsis = if start == sql { "" } else { " ..." };
+    format!("running {start}{ellipsis}")
+}
+
 async fn log_in(options: &MySqlOptions) -> Result<Conn, MySqlError> {
     let settings = OptsBuilder::default()
         .ip_or_hostname(login::host(options))
@@ -257,7 +270,7 @@ fn convert(error: mysql_async::Error, server: &str, doing: &'static str) -> MySq
     use mysql_async::Error::{Driver, Io};
     let source = match error {
         mysql_async::Error::Server(error) => {
-            return MySqlError::from_server(error.code, &error.message);
+            return MySqlError::from_packet(error.code, &error.state, &error.message, doing);
         }
         Driver(DriverError::UnknownAuthPlugin { name }) => return MySqlError::from_plugin(&name),
         Driver(DriverError::CleartextPluginDisabled) => {
@@ -385,6 +398,17 @@ mod tests {
             visitor(TextRow(values.collect()))
         });
         Ok(count)
+    }
+
+    #[test]
+    fn statement_is_named_without_its_values() {
+        for (sql, expected) in [
+            ("SHOW BINARY LOGS", "running SHOW BINARY LOGS"),
+            ("DELETE FROM t WHERE id IN (7)", "running DELETE FROM t ..."),
+            ("SELECT a, LOWER('a key')", "running SELECT a, ..."),
+        ] {
+            assert_eq!(describe_statement(sql), expected);
+        }
     }
 
     #[test]

@@ -22,12 +22,15 @@ pub(crate) enum MySqlError {
         doing: &'static str,
         source: io::Error,
     },
-    /// The server returned an error. [`MySqlError::from_server`] keeps values out of the message.
-    #[error("MySQL returned error {code}: {message}{}", hint(*code))]
+    /// The server returned an error. [`MySqlError::from_packet`] keeps values out of the message.
+    #[error("MySQL returned error {code} while {doing}: {message}{}", hint(*code))]
     Server {
         code: u16,
         message: String,
         original: SecretString,
+        doing: String,
+        /// Whether a value, a constraint or a trigger has caused it.
+        is_of_row: bool,
     },
     /// The server refused or ended a request for its binlog.
     #[error("MySQL cannot send its binlog: {message} (error {BINLOG_ERROR}){}", refusal.hint())]
@@ -127,11 +130,15 @@ const STATEMENT_ERRORS: &[u16] = &[
     1136, 1175, 1288, 1442, 1665, 1792, 3105,
     // Expressions.
     1111, 1235, 1241, 1253, 1267, 1270, 1271, 1273, 1298, 1582,
-    // Sizes.
-    1071, 1153,
+    // Sizes, and the storage engine.
+    1030, 1071, 1153,
 ];
 
-/// Other errors whose messages contain only names. Any other message may quote a row's value.
+/// The SQLSTATE classes of a row's errors: a truncated, missing, ambiguous or invalid value, a
+/// constraint, and a trigger's signal.
+const ROW_STATES: &[&str] = &["01", "02", "20", "21", "22", "23", "45"];
+
+/// The errors of a row whose messages contain only names.
 const QUOTABLE_ERRORS: &[u16] = &[
     1048, 1118, 1242, 1264, 1265, 1301, 1364, 1406, 1451, 1452, 3819, 4025,
 ];
@@ -140,8 +147,13 @@ const SYNTAX_ERROR: u16 = 1064;
 const UNKNOWN_ERROR: u16 = 1105;
 
 impl MySqlError {
-    /// Creates the error for a server's error packet, without any value that it quotes.
+    #[cfg(test)]
     pub(crate) fn from_server(code: u16, message: &str) -> Self {
+        Self::from_packet(code, "HY000", message, "testing")
+    }
+
+    /// Creates the error for a server's error packet, without any value that it quotes.
+    pub(super) fn from_packet(code: u16, state: &str, message: &str, doing: &str) -> Self {
         let message = message.trim_end_matches('.');
         if code == BINLOG_ERROR {
             return Self::Dump {
@@ -159,26 +171,30 @@ impl MySqlError {
             TRANSIENT_ERRORS,
             LOGIN_ERRORS,
             STATEMENT_ERRORS,
-            QUOTABLE_ERRORS,
         ];
-        let original = message.into();
-        let message = match code {
-            _ if lists.iter().any(|it| it.contains(&code)) => message,
-            1062 | 1586 => "A unique index would have a duplicate key",
-            SYNTAX_ERROR => "The statement has a syntax error",
-            1292 | 1366 | 1367 | 1411 | 1525 | 1690 | 3140 | 3141 | 3854 | 3988 => {
-                "A value in the statement or in a row cannot be converted"
-            }
-            1644 => "A trigger or routine signalled an error",
-            _ => {
-                "The message is omitted, because it may quote a row (`perror` explains the number)"
-            }
-        };
+        let is_general = lists.iter().any(|list| list.contains(&code));
+        let row_error = describe_row_error(code, state, message).filter(|_| !is_general);
+
         Self::Server {
             code,
-            message: message.to_owned(),
-            original,
+            message: match row_error {
+                Some(text) => text.to_owned(),
+                None if is_general => message.to_owned(),
+                None if code == SYNTAX_ERROR => "The statement has a syntax error".to_owned(),
+                None => omit_quoted(message),
+            },
+            original: message.into(),
+            doing: doing.to_owned(),
+            is_of_row: row_error.is_some(),
         }
+    }
+
+    /// Names the operation that the server has refused.
+    pub(super) fn during(mut self, operation: impl Into<String>) -> Self {
+        if let Self::Server { doing, .. } = &mut self {
+            *doing = operation.into();
+        }
+        self
     }
 
     /// Creates the error for a failed socket operation. The TLS libraries report a refused
@@ -276,18 +292,20 @@ impl MySqlError {
 
     /// See [`DatabaseError::row_failure`].
     pub(super) fn row_failure(&self) -> Option<RowFailure> {
-        let Self::Server { code, message, .. } = self else {
+        let Self::Server {
+            code,
+            message,
+            is_of_row,
+            ..
+        } = self
+        else {
             return None;
         };
         if LOCK_ERRORS.contains(code) {
             return Some(RowFailure::Locked);
         }
 
-        let is_general = self.class().is_transient()
-            || LOGIN_ERRORS.contains(code)
-            || STATEMENT_ERRORS.contains(code)
-            || *code == SYNTAX_ERROR;
-        (!is_general).then(|| RowFailure::Refused(format!("{message} (error {code})")))
+        is_of_row.then(|| RowFailure::Refused(format!("{message} (error {code})")))
     }
 }
 
@@ -309,6 +327,49 @@ impl From<MySqlError> for DatabaseError {
         let error = Self::new(error.class(), error).with_kind(kind);
         error.with_row_failure(row_failure).with_refusal(is_refusal)
     }
+}
+
+/// Returns the text for an error that a row has caused, or `None` for any other.
+fn describe_row_error<'m>(code: u16, state: &str, message: &'m str) -> Option<&'m str> {
+    const OMITTED: &str =
+        "The message is omitted, because it may quote a row (`perror` explains the number)";
+
+    Some(match code {
+        _ if QUOTABLE_ERRORS.contains(&code) => message,
+        1062 | 1586 => "A unique index would have a duplicate key",
+        1292 | 1300 | 1366 | 1367 | 1411 | 1525 | 1690 | 3140 | 3141 | 3854 | 3988 => {
+            "A value in the statement or in a row cannot be converted"
+        }
+        1644 => "A trigger or routine signalled an error",
+        // Partitions, functional indexes, and a trigger's query.
+        1172 | 1369 | 1526 | 1591 | 1748 | 3751 | 3752 | 3903..=3907 => OMITTED,
+        // The arguments of functions, including regular expressions and JSON.
+        1139 | 1210 | 1256..=1260 | 3143..=3158 | 3685..=3700 | 4035..=4046 => OMITTED,
+        _ if ROW_STATES.iter().any(|class| state.starts_with(class)) => OMITTED,
+        _ => return None,
+    })
+}
+
+/// Removes everything from the first opening quote to the last quote. The server puts values between
+/// quotes, and does not escape those within them.
+fn omit_quoted(message: &str) -> String {
+    const QUOTES: [char; 2] = ['\'', '"'];
+    let is_opening = |(before, rest): &(&str, &str)| {
+        let may_be_apostrophe = rest.starts_with("'t ") || rest.starts_with("'s ");
+        !(may_be_apostrophe && before.ends_with(char::is_alphabetic))
+    };
+
+    let mut splits = message
+        .match_indices(QUOTES)
+        .map(|(index, _)| message.split_at(index));
+    let Some((before, quoted)) = splits.find(is_opening) else {
+        return message.to_owned();
+    };
+
+    let closed = quoted
+        .rsplit_once(QUOTES)
+        .filter(|(inner, _)| !inner.is_empty());
+    format!("{before}'...'{}", closed.map_or("", |(_, after)| after))
 }
 
 impl DumpRefusal {
@@ -453,6 +514,31 @@ mod tests {
         }
         let error = MySqlError::from_server(1054, "Unknown column 'sent_at'");
         assert!(error.to_string().contains("sent_at"));
+    }
+
+    #[test]
+    fn unknown_error_keeps_its_operation_and_text_and_blames_no_row() {
+        let error =
+            MySqlError::from_packet(9999, "HY000", "Can't route 'it's secret' today", "counting");
+        assert_eq!(
+            error.to_string(),
+            "MySQL returned error 9999 while counting: Can't route '...' today"
+        );
+        assert_eq!(error.row_failure(), None);
+    }
+
+    #[test]
+    fn error_of_a_value_or_a_trigger_belongs_to_its_row() {
+        for (code, state) in [
+            (1526, "HY000"),
+            (3146, "22032"),
+            (9999, "22003"),
+            (30001, "45000"),
+        ] {
+            let error = MySqlError::from_packet(code, state, "secret", "marking");
+            assert!(error.row_failure().is_some(), "{code}");
+            assert!(!error.to_string().contains("secret"), "{code}");
+        }
     }
 
     #[test]

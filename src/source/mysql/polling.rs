@@ -134,11 +134,13 @@ impl PollSession for Session {
         cursor: &mut Cursor,
         request: ReadRequest<'_>,
     ) -> Result<Batch> {
-        Ok(self.database.read(table, share, cursor, &request).await?)
+        let batch = self.database.read(table, share, cursor, &request).await;
+        Ok(batch.map_err(|error| error.during("reading pending rows"))?)
     }
 
     async fn mark_delivered(&self, table: &TableMapping, rows: &[RowHandle]) -> Result<u64> {
-        let count = self.database.mark_delivered(table, rows).await?;
+        let count = self.database.mark_delivered(table, rows).await;
+        let count = count.map_err(|error| error.during("marking rows as delivered"))?;
         count.ok_or_else(|| still_pending(table))
     }
 

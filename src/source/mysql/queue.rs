@@ -103,8 +103,9 @@ impl SqlDatabase for Database {
 
     const DIALECT: &'static dyn Dialect = &MySql;
 
-    async fn fetch(&self, _operation: &'static str, sql: &str) -> Result<Vec<TextRow>> {
-        let rows = self.connection.query(sql).await?;
+    async fn fetch(&self, operation: &'static str, sql: &str) -> Result<Vec<TextRow>> {
+        let rows = self.connection.query(sql).await;
+        let rows = rows.map_err(|error| error.during(operation))?;
         Ok(rows.iter().map(|row| texts(row, 0)).collect())
     }
 
@@ -126,12 +127,13 @@ impl SqlDatabase for Database {
 
     async fn change_rows(
         &self,
-        _operation: &'static str,
+        operation: &'static str,
         table: &TableMapping,
         change: &RowChange,
         columns: &str,
     ) -> Result<Option<Vec<TextRow>>> {
-        self.change_selected(table, change, columns).await
+        let changed = self.change_selected(table, change, columns).await;
+        changed.map_err(|error| error.during(operation))
     }
 
     fn rejection_reason(error: &MySqlError) -> Option<String> {
@@ -143,6 +145,10 @@ impl SqlDatabase for Database {
             }
             _ => None,
         }
+    }
+
+    fn is_undefined_name(error: &MySqlError) -> bool {
+        matches!(error.code(), Some(1054 | 1109 | 1146))
     }
 
     fn row_failure(error: &MySqlError) -> Option<RowFailure> {

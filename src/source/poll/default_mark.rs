@@ -19,6 +19,8 @@ pub(in crate::source) enum DefaultRow {
         reason: String,
         fix: Fix,
     },
+    /// The server has refused a query with this error, and may answer it later.
+    Refused(String),
 }
 
 /// One of the newest rows of a table whose defaults may look delivered.
@@ -44,9 +46,21 @@ impl TableMapping {
         self.default_row != DefaultRow::Harmless
     }
 
+    /// Returns whether another inspection may show that the defaults are harmless, without a migration.
+    pub(crate) const fn has_unexamined_defaults(&self) -> bool {
+        matches!(self.default_row, DefaultRow::Refused(_))
+    }
+
     /// Returns the warning for a table that [has a default mark](Self::has_default_mark).
     pub(crate) fn default_mark_warning(&self) -> Option<Finding> {
         let name = self.name();
+        let unknown = |reason: &str, fix| {
+            let message = format!(
+                "It is unknown whether a new row of table {name} looks delivered, so no marked row is deleted: {reason}."
+            );
+            Finding::warning(message, fix)
+        };
+
         let finding = match &self.default_row {
             DefaultRow::Harmless => return None,
             DefaultRow::LooksDelivered(columns) => Finding::warning(
@@ -56,12 +70,10 @@ impl TableMapping {
                 ),
                 default_mark_advice(),
             ),
-            DefaultRow::Unknown { reason, fix } => Finding::warning(
-                format!(
-                    "It is unknown whether a new row of table {name} looks delivered, so no marked row is deleted: \
-                     {reason}."
-                ),
-                fix.clone(),
+            DefaultRow::Unknown { reason, fix } => unknown(reason, fix.clone()),
+            DefaultRow::Refused(reason) => unknown(
+                reason,
+                advice("correct that error; delivery continues meanwhile"),
             ),
         };
         Some(finding.with_cause(Cause::DefaultMark))
@@ -101,6 +113,7 @@ mod tests {
             (DefaultRow::Harmless, Keep::Days(7)),
             (DefaultRow::LooksDelivered(String::new()), Keep::Forever),
             (unknown, Keep::Forever),
+            (DefaultRow::Refused(String::new()), Keep::Forever),
         ] {
             let mut table = mapping(DatabaseKind::Postgres, "time");
             table.set_default_row(row.clone());

@@ -14,10 +14,10 @@ pub(in crate::source) use time_zones::{
 use super::interface::PollSession;
 use super::mapping::is_integer;
 use super::{
-    Batch, Cursor, MappingProblem, QueueProblem, ReadRequest, RowSet, Share, TableMapping,
+    Batch, Cursor, Keep, MappingProblem, QueueProblem, ReadRequest, RowSet, Share, TableMapping,
     state_columns,
 };
-use crate::model::finding::{Finding, FindingSubject};
+use crate::model::finding::{Finding, FindingSubject, Severity};
 use crate::model::{ErrorClass, UnmatchedEntry, advice, sql};
 use crate::source::table::{OutboxFacts, Table};
 use crate::source::{DatabaseError, RowFailure};
@@ -134,6 +134,16 @@ pub(in crate::source) fn no_pending_index(table: &TableMapping, fix: String) -> 
         ),
         sql(fix),
     ).about(FindingSubject::TableDefinition)
+}
+
+/// Returns the severity of missing privileges, which are listed as `GRANT` takes them. One that only
+/// retention needs does not stop delivery.
+pub(in crate::source) fn privilege_severity(table: &TableMapping, missing: &str) -> Severity {
+    if missing == "DELETE" && matches!(table.keep(), Keep::Days(_)) {
+        Severity::Warning
+    } else {
+        Severity::Error
+    }
 }
 
 /// Reports the first of the next rows that stops delivery, or else their size, for comparison with

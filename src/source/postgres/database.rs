@@ -40,6 +40,7 @@ use super::stream::is_missing_publication;
 use super::version::require_supported_version;
 use super::{APPLICATION_NAME, Server, SourceError, SourceOptions};
 use crate::model::{ErrorClass, TableName};
+use crate::source::advisory::Advisory;
 use crate::source::table::{CapturedTable, Table};
 use shared_backend::SharedBackend;
 
@@ -253,8 +254,10 @@ impl Database {
             return Ok(());
         }
         self.set(FAST_KEEPALIVE).await?;
-        self.execute("setting up the session", &format!("LISTEN {NOTIFICATIONS}"))
-            .await
+
+        let listen = format!("LISTEN {NOTIFICATIONS}");
+        let result = self.execute("setting up the session", &listen).await;
+        result.or_log("for new rows between polls").map(drop)
     }
 
     /// Limits the wait for each response. A proxy that has stopped forwarding still answers TCP

@@ -21,6 +21,7 @@ use super::settings::TEXT_FORMAT;
 use super::{Backend, Database, HeartbeatServer, Password, RowReader, SourceError, SourceOptions};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{ConnectorIdentity, ErrorClass, MappingOptions, RelationId, TableName, advice};
+use crate::source::advisory::{Advisory, QueryError, advise};
 use crate::source::poll::findings::{check_next_rows, still_pending, unmatched_entries};
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::{
@@ -158,17 +159,14 @@ pub(crate) async fn inspect_polled_tables(
     let can_coordinate = results.iter().all(|it| it.severity < Severity::Wait);
     findings.extend(results);
 
-    // A role that only polls may be unable to see the slots, which must not stop delivery.
-    match database.idle_slots().await {
-        Ok(slots) if slots.contains(&options.slot) => {
-            findings.push(idle_slot(&options.slot, "outboxd.source.mode=log"));
-        }
-        Ok(_) => {}
-        Err(error) => findings.push(Finding::unknown(
-            format!("Cannot tell whether events wait in a replication slot: {error}."),
-            advice("if the connector has read the WAL before, look at pg_replication_slots"),
-        )),
+    let idle_slots = database.idle_slots().await;
+    let idle_slots =
+        idle_slots.or_unknown("whether events wait in a replication slot", &mut findings)?;
+    if idle_slots.is_some_and(|slots| slots.contains(&options.slot)) {
+        findings.push(idle_slot(&options.slot, "outboxd.source.mode=log"));
     }
+    let is_read_only = database.is_read_only_by_default().await;
+    is_read_only.or_unknown("whether the primary has moved", &mut findings)?;
 
     let settings = PollSettings {
         polling,
@@ -197,12 +195,12 @@ impl PollSession for Session {
 
     async fn catalog_version(&self) -> Result<Option<String>> {
         self.keep_alive().await?;
-        if self
-            .database
-            .find_new_primary(&self.options)
-            .await?
-            .is_some()
-        {
+        let has_new_primary = match self.database.find_new_primary(&self.options).await {
+            // The inspection reports that.
+            Err(error) if error.is_refusal() => false,
+            primary => primary?.is_some(),
+        };
+        if has_new_primary {
             let message = "the server has become read-only, and its address leads to a new primary";
             return Err(SourceError::NotYet(message.to_owned()).into());
         }
@@ -464,7 +462,11 @@ impl PollSession for Session {
     }
 
     async fn check_server(&self) -> Result<Vec<Finding>> {
-        Ok(vec![check_version(&self.database.server_facts().await?)])
+        let server = self.database.server_facts().await;
+        Ok(advise(
+            "the server's version",
+            server.map(|server| [check_version(&server)]),
+        )?)
     }
 
     async fn check_table(&self, table: &TableMapping) -> Result<Vec<Finding>> {

@@ -71,6 +71,9 @@ pub(in crate::source) trait SqlDatabase: Sync {
     /// Returns the server's reason if it has rejected a statement, and always will.
     fn rejection_reason(error: &Self::Error) -> Option<String>;
 
+    /// Returns whether a statement names a column or a table that does not exist.
+    fn is_undefined_name(error: &Self::Error) -> bool;
+
     /// See [`DatabaseError::row_failure`].
     fn row_failure(error: &Self::Error) -> Option<RowFailure>;
 

@@ -57,17 +57,18 @@ pub(in crate::source) async fn examine<D: SqlDatabase>(
         values.join(", "),
         D::DIALECT.quote(&table.name().name)
     ));
-    Ok(match database.try_fetch(OPERATION, &query).await? {
+    Ok(match database.fetch(OPERATION, &query).await {
         Ok(rows) if rows == [[Some("0".to_owned())]] => DefaultRow::Harmless,
         Ok(_) if declared.is_empty() => {
             let names = defaults.into_iter().map(|(name, _)| name);
             DefaultRow::LooksDelivered(join(names, " or "))
         }
         Ok(_) => DefaultRow::LooksDelivered(declared.join(" or ")),
+        Err(error) if !D::is_undefined_name(&error) => return Err(error),
         // The states need more than these columns, none of which an insert fills in by itself.
         Err(_) if declared.is_empty() => DefaultRow::Harmless,
-        Err(reason) => DefaultRow::Unknown {
-            reason,
+        Err(error) => DefaultRow::Unknown {
+            reason: D::rejection_reason(&error).ok_or(error)?,
             fix: advice(
                 "let the row states test only the table's own columns, whose defaults must not depend on other columns",
             ),

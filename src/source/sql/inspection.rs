@@ -7,9 +7,10 @@ use super::default_row::{self, ColumnDefault};
 use super::validation::sample_statuses;
 use crate::model::MappingOptions;
 use crate::model::finding::{Finding, Severity};
+use crate::source::advisory::QueryError;
 use crate::source::poll::findings::{check_zone_setting, unmappable_table};
 use crate::source::poll::interface::{EventPlanner, Inspection};
-use crate::source::poll::{EventColumns, MappingProblem, Polling, TableMapping};
+use crate::source::poll::{DefaultRow, EventColumns, MappingProblem, Polling, TableMapping};
 use crate::source::table::{OutboxFacts, Table};
 
 /// A table's mapping, or the reason why it has none.
@@ -132,8 +133,11 @@ async fn check<D: Inspector>(
     settings: PollSettings<'_>,
 ) -> Result<Vec<Finding>, D::Error> {
     // This comes first, because it decides whether rows are deleted, and what marked rows prove.
-    let defaults = database.column_defaults(table).await?;
-    table.set_default_row(default_row::examine(database, table, defaults).await?);
+    let default_row = match examine_defaults(database, table).await {
+        Err(error) if error.is_refusal() => DefaultRow::Refused(error.to_safe_text()),
+        row => row?,
+    };
+    table.set_default_row(default_row);
     sample_statuses(database, table).await?;
 
     let report = database.report(outbox, table, settings).await?;
@@ -143,4 +147,12 @@ async fn check<D: Inspector>(
     let is_harmless = |finding: &Finding| finding.severity < Severity::Wait;
     table.is_known_usable = findings.iter().all(is_harmless);
     Ok(findings)
+}
+
+async fn examine_defaults<D: Inspector>(
+    database: &D,
+    table: &TableMapping,
+) -> Result<DefaultRow, D::Error> {
+    let defaults = database.column_defaults(table).await?;
+    default_row::examine(database, table, defaults).await
 }

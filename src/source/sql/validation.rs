@@ -4,6 +4,7 @@ use super::SqlDatabase;
 use super::conditions::join;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Column, KeySource, MappingOptions, ValueKind, advice};
+use crate::source::advisory::advise;
 use crate::source::poll::findings::ineffective_mark;
 use crate::source::poll::{KEY_OPTION, TableMapping, Transition};
 use crate::source::table::Table;
@@ -120,8 +121,18 @@ pub(in crate::source) async fn validate<D: SqlDatabase, V: Validator<D>>(
         && findings.iter().all(|it| it.severity < Severity::Error)
         && !table.has_write_hooks
     {
-        findings.extend(evaluate_mark(database, table, mark, validator).await?);
-        findings.extend(check_constraints(database, table, mark, validator).await?);
+        let name = table.name();
+        let effect = evaluate_mark(database, table, mark, validator).await;
+        findings.extend(advise(
+            format!("the effect of a mark in table {name}"),
+            effect,
+        )?);
+
+        let violation = check_constraints(database, table, mark, validator).await;
+        findings.extend(advise(
+            format!("the constraints of table {name}"),
+            violation,
+        )?);
     }
     Ok(findings)
 }
@@ -213,10 +224,7 @@ async fn evaluate_mark<D: SqlDatabase>(
             SAMPLE_ROWS
         )
     ));
-    let rows = database
-        .try_fetch(OPERATION, &query)
-        .await?
-        .unwrap_or_default();
+    let rows = database.fetch(OPERATION, &query).await?;
     let has_state = |state: &str| rows.iter().flatten().flatten().any(|it| it == state);
     if has_state("pending") {
         return Ok(Some(ineffective_mark(table)));

@@ -75,7 +75,8 @@ impl SlotStatus {
             .iter()
             .flat_map(|slot| &slot.awaited_table);
         lines.extend(awaited.map(|detail| format!("\n{detail}")));
-        lines.extend(self.problems.iter().map(|problem| format!("\n{problem}")));
+        let problems = self.problems.iter().chain(&self.warnings);
+        lines.extend(problems.map(|problem| format!("\n{problem}")));
         lines.join("\n")
     }
 

@@ -5,7 +5,7 @@ use postgres_protocol::escape::escape_identifier;
 use super::alteration::{create_with_setup, is_created_on_startup};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{advice, sql};
+use crate::model::sql;
 use crate::source::postgres::{
     Facts, OutboxFacts, PublicationAutocreate, RoleFacts, RowSecurity, SnapshotMode, SourceOptions,
     publication_addition,
@@ -14,22 +14,23 @@ use crate::source::postgres::{
 /// Reports each privilege that the role lacks, with the statement that grants it.
 pub(super) fn findings(facts: &Facts, config: &PostgresSettings) -> Vec<Finding> {
     let source = &config.source;
-    let Some(role) = &facts.role else {
-        return vec![Finding::error(
-            format!("Role {} does not exist.", source.user),
-            advice("create the role; `outboxd setup` prints the SQL"),
-        )];
-    };
-    let mut findings = Vec::new();
-    findings.extend(check_replication(role, facts.server.on_rds));
+    let role = facts.role.as_ref();
+    let mut findings =
+        Vec::from_iter(role.and_then(|role| check_replication(role, facts.server.on_rds)));
+
+    let name = role.map_or(&source.user, |role| &role.name);
     for outbox in &facts.stream.tables {
         findings.extend(check_read_access(
-            role,
+            name,
             outbox,
             facts.stream.slot.is_none(),
             source,
         ));
     }
+
+    let Some(role) = role else {
+        return findings;
+    };
     if !role.superuser {
         findings.extend(check_publication_creation(role, facts, config));
         findings.extend(check_publication_addition(role, facts, source));
@@ -63,7 +64,7 @@ fn check_replication(role: &RoleFacts, on_rds: bool) -> Option<Finding> {
 
 /// Checks read access. Streaming needs no table privileges, but reading existing rows does.
 fn check_read_access(
-    role: &RoleFacts,
+    role: &str,
     outbox: &OutboxFacts,
     is_slot_missing: bool,
     source: &SourceOptions,
@@ -71,8 +72,7 @@ fn check_read_access(
     let is_required = is_slot_missing && source.snapshot != SnapshotMode::NoData;
     let access_finding = |reason: String, grant: String| {
         let message = format!(
-            "Role {} {reason}; {}.",
-            role.name,
+            "Role {role} {reason}; {}.",
             if is_required {
                 "rows that predate the slot cannot be read"
             } else {
@@ -84,7 +84,7 @@ fn check_read_access(
             false => Finding::warning(message, sql(grant)),
         }
     };
-    let grantee = escape_identifier(&role.name);
+    let grantee = escape_identifier(role);
     let mut findings = Vec::new();
     if !outbox.may_use_schema {
         let schema = &outbox.table.name.schema;

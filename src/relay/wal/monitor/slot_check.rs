@@ -14,6 +14,7 @@ use crate::relay::gaps::wal::{Gaps, Occasion};
 use crate::relay::wal::disconnect::StreamObservation;
 use crate::relay::wal::findings::{self, SchemaGuard, SlotUse, WarningLog};
 use crate::relay::wal::former_slots::FormerSlots;
+use crate::source::advisory::QueryError;
 use crate::source::postgres::{LastInspection, SlotFacts, SlotSession, SourceError, StreamFacts};
 
 /// The monitor's full check, which remembers what it has reported so as not to repeat it.
@@ -82,8 +83,17 @@ impl SlotCheck {
         let recovery_slot = recovery_slot.filter(SlotFacts::is_in_this_database);
         self.report_slots(slot.as_ref(), holding_slot.as_ref(), recovery_slot.as_ref());
 
+        // The checks for a loss must run even if the server refuses the search for a new primary.
+        let mut refusal = None;
         if self.stream > 0 {
-            if let Some(reason) = self.check_primary(database).await? {
+            let reason = match self.check_primary(database).await {
+                Err(error) if error.is_refusal() => {
+                    refusal = Some(error);
+                    None
+                }
+                reason => reason?,
+            };
+            if let Some(reason) = reason {
                 self.set_preflight_error(Some(reason));
                 return Ok(Primary::Moved);
             }
@@ -97,7 +107,7 @@ impl SlotCheck {
         }
 
         self.gaps.check(database, Occasion::Check).await?;
-        Ok(Primary::Same)
+        refusal.map_or(Ok(Primary::Same), Err)
     }
 
     /// Reports the findings about the stream, and stops it if one of them requires that.

@@ -9,6 +9,7 @@ use super::server::{
 use super::source::BinlogSource;
 use crate::model::finding::Finding;
 use crate::model::{Cause, TableName, UnmatchedEntry, advice, sql};
+use crate::source::advisory::{Advisory, QueryError};
 use crate::source::changes::ChangeContext;
 use crate::source::mysql::connection::{Connection, ServerInfo, quote_table};
 use crate::source::mysql::error::MySqlError;
@@ -25,6 +26,8 @@ pub(super) struct Logging {
     pub(super) role: ReplicationRole,
     /// Whether the server applies another's changes without logging them.
     is_silent_replica: bool,
+    /// The finding that the role is only assumed, if that is so.
+    unknown: Vec<Finding>,
 }
 
 /// A setting with which inserts do not reach the binlog, and leave no trace in it.
@@ -44,8 +47,20 @@ impl Bypass {
 impl Logging {
     pub(super) async fn read(connection: &Connection) -> Result<Self, MySqlError> {
         let variables = Variables::read(connection).await?;
-        let channels = replication_channels(connection).await?;
+
+        let mut unknown = Vec::new();
+        let channels = replication_channels(connection).await;
+        // Without that setting, only the channels tell whether events bypass the binlog.
+        let channels = if variables.logs_replicated_changes() {
+            let channels =
+                channels.or_unknown("whether the server is a stopped replica", &mut unknown)?;
+            channels.unwrap_or_else(|| vec![true])
+        } else {
+            channels?
+        };
+
         Ok(Self {
+            unknown,
             role: ReplicationRole::of(&variables, &channels),
             is_silent_replica: !variables.logs_replicated_changes() && !channels.is_empty(),
             end: LogEnd::read(connection).await?,
@@ -118,7 +133,8 @@ impl Logging {
     }
 
     pub(super) fn warnings(&self, source: &BinlogSource) -> Vec<Finding> {
-        let (variables, mut findings) = (&self.variables, Vec::new());
+        let variables = &self.variables;
+        let mut findings = self.unknown.clone();
         if let Some(id) = source.server_id
             && variables.number("server_id") == Some(id.into())
         {
@@ -174,6 +190,8 @@ pub(super) async fn check_access(connection: &Connection) -> Result<Option<Findi
     ] {
         match outcome {
             Err(error) if error.code() == Some(ACCESS_DENIED) => missing.push(privilege),
+            // The requests that need the privilege then show whether the account has it.
+            Err(error) if error.is_refusal() => {}
             outcome => outcome?,
         }
     }

@@ -3,6 +3,7 @@
 use super::server::Variables;
 use crate::model::finding::Finding;
 use crate::model::{advice, sql};
+use crate::source::advisory::QueryError;
 use crate::source::mysql::connection::Connection;
 use crate::source::mysql::error::MySqlError;
 
@@ -43,8 +44,8 @@ impl BinlogRetention {
         }
         match connection.query(SQL).await {
             Ok(rows) => Ok((rows.first()).map_or(Self::Unknown, |row| Self::Rds(row.parse(0)))),
-            Err(error) if error.class().is_transient() => Err(error),
-            Err(_) => Ok(Self::Unknown),
+            Err(error) if error.is_refusal() => Ok(Self::Unknown),
+            Err(error) => Err(error),
         }
     }
 

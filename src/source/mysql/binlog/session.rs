@@ -27,6 +27,7 @@ use crate::model::{
     CaptureView, ErrorClass, MatchError, Problem, RelationId, TableName, Timestamp,
 };
 use crate::source::DatabaseError;
+use crate::source::advisory::advise;
 use crate::source::changes::{
     ChangeBatch, ChangeContext, ChangeSession, Continuity, LogInspection, PendingCount,
     PositionStore, Result, SideRecord, SourcePosition,
@@ -211,7 +212,8 @@ impl ChangeSession for BinlogSession {
         let stored = stored.map(SourcePosition::get).transpose()?;
         let mode = self.source.start;
         if stored.is_none() {
-            let finding = findings::check_deleted_rows(&self.connection, &self.outboxes()).await?;
+            let finding = findings::check_deleted_rows(&self.connection, &self.outboxes()).await;
+            let finding = advise("whether rows were deleted before this first start", finding)?;
             self.warnings.lock().extend(finding);
         }
 
@@ -222,7 +224,7 @@ impl ChangeSession for BinlogSession {
                 Start::WithoutRows => {
                     let outboxes = self.outboxes();
                     let rows = findings::check_unproven_rows(&self.connection, &outboxes, context);
-                    let finding = rows.await?;
+                    let finding = advise("for existing rows, which are not sent", rows.await)?;
                     self.warnings.lock().extend(finding);
                     Continuity::default()
                 }

@@ -1,9 +1,9 @@
 //! The checks of a polled table.
 
-use super::server::read_account;
 use super::{indexes, validation};
 use crate::model::finding::{Finding, FindingSubject};
 use crate::model::{TableName, Zone, advice, sql};
+use crate::source::advisory::{Advisory, QueryError};
 use crate::source::mysql::catalog::DataType;
 use crate::source::mysql::connection::{quote, quote_table};
 use crate::source::mysql::error::MySqlError;
@@ -22,24 +22,33 @@ const SAMPLE_ROWS: usize = 1000;
 /// See [`Inspector::report`](crate::source::sql::Inspector::report).
 pub(super) async fn report(database: &Database, table: &mut TableMapping) -> Result<TableReport> {
     let layout = &*database.layout(table)?;
-    let zone = SessionZone::read(&database.connection).await?;
-    let others = [check_engine(layout), check_identity(table, layout, &zone)];
+    let mut others = Vec::from_iter(check_engine(layout));
 
-    let missing_privileges = check_privileges(database, table).await?;
-    let invalid_sql = match missing_privileges {
-        Some(_) => Vec::new(),
-        None => validation::check(database, table, layout).await?,
+    let zone = SessionZone::read(&database.connection).await;
+    let zone = match find_timestamp_identity(table, layout) {
+        Some(column) => {
+            let zone = zone?;
+            others.extend(check_identity(table, column, &zone));
+            Some(zone)
+        }
+        None => zone.or_unknown("the server's time zone", &mut others)?,
     };
+
+    let access = check_privileges(database, table).await?;
+    let mut invalid_sql = Vec::new();
+    if !access.as_ref().is_some_and(Finding::is_failure) {
+        invalid_sql = validation::check(database, table, layout).await?;
+    }
 
     let order = layout.column(table.order_column())?;
     Ok(TableReport {
         invalid_sql,
         zones: check_zones(database, table, zone).await?,
         missing_indexes: Vec::from_iter(indexes::check(table, layout)),
-        access: Vec::from_iter(missing_privileges),
+        access: Vec::from_iter(access),
         is_ordered_by_application: !order.is_auto_increment && order.default.is_none(),
         wakeup: Wakeup::Polling(""),
-        others: others.into_iter().flatten().collect(),
+        others,
     })
 }
 
@@ -111,17 +120,21 @@ fn check_engine(layout: &Layout) -> Option<Finding> {
     })
 }
 
-/// Refuses a TIMESTAMP in the identity if some of its values cannot be written as a local time.
-fn check_identity(table: &TableMapping, layout: &Layout, zone: &SessionZone) -> Option<Finding> {
+/// Returns the name of a TIMESTAMP column that is a part of the rows' identity.
+fn find_timestamp_identity<'l>(table: &TableMapping, layout: &'l Layout) -> Option<&'l str> {
     let identity = table.identity_columns().into_iter();
     let mut columns = identity.filter_map(|name| layout.definition.column(name));
-    let column = columns.find(|it| matches!(it.data_type(), DataType::Timestamp(_)))?;
+    let column = columns.find(|column| matches!(column.data_type(), DataType::Timestamp(_)))?;
+    Some(&column.name)
+}
+
+/// Refuses such a column if some of its values cannot be written as a local time.
+fn check_identity(table: &TableMapping, column: &str, zone: &SessionZone) -> Option<Finding> {
     (!zone.is_steady).then(|| {
         Finding::error(
             format!(
-                "TIMESTAMP column {} identifies the rows of table {}, but an hour occurs twice each year in the \
+                "TIMESTAMP column {column} identifies the rows of table {}, but an hour occurs twice each year in the \
                  server's time zone ({}), so its rows could not be marked.",
-                column.name,
                 table.name(),
                 zone.name
             ),
@@ -167,30 +180,41 @@ async fn check_privileges(database: &Database, table: &TableMapping) -> Result<O
         "UPDATE",
         format!("SELECT 1 FROM {name} WHERE 1 = 0 FOR UPDATE"),
     ));
+
     let mut missing = Vec::new();
+    let mut unknown = None;
     for (privilege, probe) in probes {
         match database.connection.execute(&probe).await {
-            Err(error) if is_denied(&error) && !missing.contains(&privilege) => {
-                missing.push(privilege);
+            Err(error) if is_denied(&error) => {
+                if !missing.contains(&privilege) {
+                    missing.push(privilege);
+                }
             }
-            // The server's checks report why it refuses all writes.
-            Err(error) if error.code().is_none() => return Err(error),
+            // The server objects to the probe's NULL only after it has checked the privilege.
+            Err(error) if error.to_row_failure().is_none() => {
+                let subject = format!("the privileges on table {}", table.name());
+                unknown = Some(error.to_unknown(subject).ok_or(error)?);
+            }
             _ => {}
         }
     }
     if missing.is_empty() {
-        return Ok(None);
+        // The server's checks report why it refuses all writes.
+        return Ok(unknown.map(Finding::omit_after_failure));
     }
 
-    let account = read_account(&database.connection).await?;
-    Ok(Some(missing_privileges(table.name(), &account, &missing)))
+    let account = database.connection.current_account().await?;
+    Ok(Some(Finding {
+        severity: findings::privilege_severity(table, &missing.join(", ")),
+        ..missing_privileges(table.name(), &account, &missing)
+    }))
 }
 
 /// Validates and reports the zones of a table's DATETIME columns.
 async fn check_zones(
     database: &Database,
     table: &mut TableMapping,
-    session: SessionZone,
+    session: Option<SessionZone>,
 ) -> Result<Vec<Finding>> {
     for zone in Vec::from_iter(table.zones.columns.iter().map(|it| &it.zone)) {
         let query = format!("SELECT {}", Database::DIALECT.now(Some(zone)));
@@ -201,6 +225,11 @@ async fn check_zones(
             return Ok(vec![findings::invalid_zone(table, &reason)]);
         }
     }
+    let Some(session) = session else {
+        return Ok(Vec::new());
+    };
+
+    let mut results = Vec::new();
     let mut evidence = ZoneEvidence {
         local_zone: (!session.is_utc).then_some(session.name),
         other_writers: None,
@@ -214,10 +243,12 @@ async fn check_zones(
             builder.ready_condition(),
             builder.order_list()
         );
-        // The other checks report why the table cannot be read.
-        let rows = database.try_fetch(OPERATION, &query).await?;
+        let subject = format!("the time zones of table {}", table.name());
+        let rows = database.fetch(OPERATION, &query).await;
+        let rows = rows.or_unknown(subject, &mut results)?;
         let lowest = rows.unwrap_or_default().concat().pop().flatten();
         evidence.lowest_age = lowest.and_then(|text| text.parse().ok());
     }
-    Ok(findings::check_zones(table, &evidence))
+    results.extend(findings::check_zones(table, &evidence));
+    Ok(results)
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::findings::{self, missing_privileges};
-use super::server::read_account;
 use crate::model::{Column, MappingOptions, TableKind, TypeOid, advice};
+use crate::source::advisory::{Advisory, QueryError};
 use crate::source::mysql::catalog::{self, CatalogDefault, DataType};
 use crate::source::mysql::connection::literal;
 use crate::source::mysql::error::MySqlError;
@@ -26,7 +26,11 @@ type Result<T> = std::result::Result<T, MySqlError>;
 /// See [`PollSession::catalog_version`](crate::source::poll::interface::PollSession::catalog_version).
 pub(super) async fn catalog_version(database: &Database, options: &MySqlOptions) -> Result<String> {
     let connection = &database.connection;
-    let grants = database.fetch("reading privileges", "SHOW GRANTS").await?;
+    let grants = match database.fetch("reading privileges", "SHOW GRANTS").await {
+        // A statement then shows that a privilege is missing.
+        Err(error) if error.is_refusal() => Vec::new(),
+        grants => grants?,
+    };
     // MariaDB also shows the hash of the password.
     let grants = grants.concat().into_iter().flatten();
     let mut version: String = grants.filter(|it| !it.contains(" IDENTIFIED ")).collect();
@@ -54,10 +58,13 @@ pub(super) async fn inspect(
         .await?
         .into_iter()
         .unzip();
-    let (visible, account) = (
-        catalog::tables(connection).await?,
-        read_account(connection).await?,
-    );
+
+    let mut unknown = Vec::new();
+    let account = connection.current_account().await;
+    let account = account.or_unknown("the account's name", &mut unknown)?;
+    let account = account.unwrap_or_else(|| literal(&options.user));
+
+    let visible = catalog::tables(connection).await?;
     let unmatched = options.tables.unmatched(&Vec::from_iter(&visible));
     let unmatched = unmatched.map_err(|error| MySqlError::Unusable(error.to_string()))?;
     let mut findings = unmatched_entries(&outboxes, &unmatched, options.database());
@@ -67,6 +74,7 @@ pub(super) async fn inspect(
              `outboxd setup FILE` prints the SQL"
         )));
     }
+    findings.extend(unknown);
 
     let mut readable = Vec::new();
     for (definition, outbox) in definitions.iter().zip(outboxes) {

@@ -4,7 +4,8 @@ use std::collections::HashMap;
 
 use crate::model::advice;
 use crate::model::finding::{Finding, Severity};
-use crate::source::mysql::connection::{Connection, ServerInfo, literal};
+use crate::source::advisory::QueryError;
+use crate::source::mysql::connection::{Connection, ServerInfo};
 use crate::source::mysql::error::MySqlError;
 
 type Result<T> = std::result::Result<T, MySqlError>;
@@ -24,14 +25,6 @@ async fn read_variables(connection: &Connection) -> Result<Variables> {
     let rows = connection.query(sql).await?;
     let pairs = rows.iter().filter_map(|row| row.text(0).zip(row.text(1)));
     Ok(pairs.map(|(name, it)| (name.into(), it.into())).collect())
-}
-
-/// Returns the session's account, as `GRANT` accepts it.
-pub(super) async fn read_account(connection: &Connection) -> Result<String> {
-    let rows = connection.query("SELECT CURRENT_USER()").await?;
-    let account = rows.first().and_then(|row| row.text(0)?.rsplit_once('@'));
-    let (user, host) = account.unwrap_or_default();
-    Ok(format!("{}@{}", literal(user), literal(host)))
 }
 
 fn judge(server: &ServerInfo, variables: &Variables) -> Vec<Finding> {
@@ -78,8 +71,14 @@ fn judge(server: &ServerInfo, variables: &Variables) -> Vec<Finding> {
 
 /// Returns the findings for `check`.
 pub(super) async fn check(connection: &Connection) -> Result<Vec<Finding>> {
-    let (server, account) = (connection.server(), read_account(connection).await?);
-    let connected = format!("Connected to {server} at {} as {account}.", server.address);
+    let server = connection.server();
+    let account = match connection.current_account().await {
+        // The inspection reports that.
+        Err(error) if error.is_refusal() => String::new(),
+        account => format!(" as {}", account?),
+    };
+
+    let connected = format!("Connected to {server} at {}{account}.", server.address);
     let mut findings = vec![Finding::ok(connected)];
     findings.extend(judge(server, &read_variables(connection).await?));
     Ok(findings)

@@ -163,7 +163,7 @@ async fn default_is_harmless_only_if_the_server_shows_it() {
         assert_ne!(examine(declared()).await, DefaultRow::Harmless);
     }
 
-    refuse("SELECT", 1064);
+    refuse("SELECT", 1054);
     for default in [declared(), ColumnDefault::Hidden(advice(""))] {
         assert!(matches!(examine(default).await, DefaultRow::Unknown { .. }));
     }

@@ -4,6 +4,7 @@ use postgres_protocol::escape::escape_identifier;
 
 use crate::model::finding::Finding;
 use crate::model::sql;
+use crate::source::advisory::{Advisory, advise};
 use crate::source::poll::{
     EventColumns, Instances, Keep, NumberSource, QueueFacts, QueueProblem, TableMapping, findings,
 };
@@ -46,28 +47,48 @@ impl Inspector for Database {
         table: &mut TableMapping,
         PollSettings { polling, mapping }: PollSettings<'_>,
     ) -> Result<TableReport, SourceError> {
-        let locks_rows = polling.instances == Instances::Any;
-        let facts = &table.read_queue_facts(self, None, locks_rows).await?;
-        let zones = table.resolve_zones(self).await?;
+        let mut report = TableReport {
+            invalid_sql: Vec::new(),
+            zones: table.resolve_zones(self).await?,
+            missing_indexes: Vec::new(),
+            access: Vec::new(),
+            is_ordered_by_application: false,
+            wakeup: Wakeup::Polling(""),
+            others: Vec::from_iter(check_json_key(table)),
+        };
 
         // Without this privilege, the server cannot even resolve the table's name.
-        let mut invalid_sql = Vec::new();
         if outbox.may_use_schema {
-            invalid_sql = table.validate(self).await?;
+            report.invalid_sql = table.validate(self).await?;
         }
 
-        let mut access = check_privileges(outbox, table, facts);
-        access.extend(check_row_security(self, outbox, table, &facts.role).await?);
+        let name = &outbox.table.name;
+        let locks_rows = polling.instances == Instances::Any;
+        let facts = table.read_queue_facts(self, None, locks_rows).await;
+        // A missing privilege makes a statement fail, whereas a policy hides rows silently.
+        let facts = if outbox.row_security == RowSecurity::Off {
+            facts.or_unknown(
+                format!("the privileges and indexes of table {name}"),
+                &mut report.access,
+            )?
+        } else {
+            Some(facts?)
+        };
+        let Some(facts) = &facts else {
+            return Ok(report);
+        };
 
-        Ok(TableReport {
-            invalid_sql,
-            zones,
-            missing_indexes: check_indexes(self, table, facts).await?,
-            access,
-            is_ordered_by_application: facts.numbers == NumberSource::Application,
-            wakeup: find_wakeup(self, facts, mapping.lease_table.is_some()),
-            others: Vec::from_iter(check_sequence(table, &facts.numbers)),
-        })
+        report.access = check_privileges(outbox, table, facts);
+        report
+            .access
+            .extend(check_row_security(self, outbox, table, &facts.role).await?);
+        report.others.extend(check_sequence(table, &facts.numbers));
+        report.is_ordered_by_application = facts.numbers == NumberSource::Application;
+        report.wakeup = find_wakeup(self, facts, mapping.lease_table.is_some());
+
+        let indexes = check_indexes(self, table, facts).await;
+        report.missing_indexes = advise(format!("the indexes of table {name}"), indexes)?;
+        Ok(report)
     }
 }
 
@@ -171,7 +192,8 @@ fn check_privileges(
             }
             _ => "",
         };
-        findings.push(Finding::error(
+        findings.push(Finding::with_fix(
+            findings::privilege_severity(table, &missing_privileges),
             format!(
                 "Role {} lacks the following privileges on table {name}: {missing_privileges}.",
                 facts.role

@@ -86,6 +86,10 @@ impl SqlDatabase for Database {
         }
     }
 
+    fn is_undefined_name(error: &SourceError) -> bool {
+        error.is_undefined_name()
+    }
+
     fn row_failure(error: &SourceError) -> Option<RowFailure> {
         error.row_failure()
     }

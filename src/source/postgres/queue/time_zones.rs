@@ -3,7 +3,8 @@
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use crate::model::finding::Finding;
-use crate::model::{ErrorClass, Zone, advice};
+use crate::model::{Zone, advice};
+use crate::source::advisory::Advisory;
 use crate::source::poll::findings::{ZoneEvidence, check_zones, invalid_zone};
 use crate::source::poll::{TableMapping, ZoneBasis};
 use crate::source::postgres::session::time_zone::DefaultZone;
@@ -49,7 +50,25 @@ impl TableMapping {
         if self.zones.columns.is_empty() {
             return Ok(Vec::new());
         }
-        let default = DefaultZone::read(database, self.relation().id).await?;
+
+        let mut findings = Vec::new();
+        let subject = format!("the time zones of table {}", self.name());
+        let default = DefaultZone::read(database, self.relation().id).await;
+        // For such a column, the zone decides when a row is due or has expired.
+        let default = if self
+            .zones
+            .columns
+            .iter()
+            .any(|column| column.zone == Zone::Database)
+        {
+            Some(default?)
+        } else {
+            default.or_unknown(&subject, &mut findings)?
+        };
+        let Some(default) = default else {
+            return Ok(findings);
+        };
+
         let local_zone = (!default.clock.is_utc).then_some(default.clock.zone);
         let mut unresolved = self.clone();
         for column in &mut self.zones.columns {
@@ -57,24 +76,23 @@ impl TableMapping {
                 column.zone = local_zone.clone().map_or(Zone::Utc, Zone::Named);
             }
         }
-        let lowest_age = match database
+
+        let rows = match database
             .query_text_rows(OPERATION, &self.zone_probe())
             .await
         {
-            Ok(rows) => rows.first().and_then(|row| row.get(0)?.parse().ok()),
-            Err(error) if error.class() != ErrorClass::Fatal => return Err(error),
             Err(SourceError::Server { message, .. }) if message.contains("time zone") => {
                 return Ok(vec![invalid_zone(self, &message)]);
             }
-            // The other checks report why the table cannot be read.
-            Err(_) => None,
+            rows => rows.or_unknown(&subject, &mut findings)?,
         };
+        let lowest_age = rows.and_then(|rows| rows.first()?.get(0)?.parse().ok());
         let evidence = ZoneEvidence {
             local_zone,
             other_writers: default.other_writers,
             lowest_age,
         };
-        let mut findings = check_zones(&mut unresolved, &evidence);
+        findings.extend(check_zones(&mut unresolved, &evidence));
         self.zones.doubt = unresolved.zones.doubt;
         findings.extend(self.check_session_clock(evidence.local_zone.as_deref()));
         Ok(findings)

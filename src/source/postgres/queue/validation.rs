@@ -59,12 +59,11 @@ impl Validator<Database> for TableValidator {
              WHERE conrelid = to_regclass({}) AND contype = 'c' ORDER BY conname",
             escape_literal(self.0.trim_start_matches("ONLY "))
         );
-        let listed = database.try_fetch(OPERATION, &sql).await?;
-        let constraints =
-            Vec::from_iter(listed.unwrap_or_default().into_iter().filter_map(|row| {
-                let [name, condition] = <[Option<String>; 2]>::try_from(row).ok()?;
-                name.zip(condition)
-            }));
+        let listed = database.fetch(OPERATION, &sql).await?;
+        let constraints = Vec::from_iter(listed.into_iter().filter_map(|row| {
+            let [name, condition] = <[Option<String>; 2]>::try_from(row).ok()?;
+            name.zip(condition)
+        }));
         if constraints.is_empty() {
             return Ok(None);
         }
@@ -76,8 +75,8 @@ impl Validator<Database> for TableValidator {
             Vec::from_iter(cases).join(" ")
         );
         let query = Database::DIALECT.read_only(query);
-        let result = database.try_fetch(OPERATION, &query).await?;
-        let index = result.unwrap_or_default().concat().pop().flatten();
+        let result = database.fetch(OPERATION, &query).await?;
+        let index = result.concat().pop().flatten();
         Ok(index.and_then(|index| constraints.into_iter().nth(index.parse().ok()?)))
     }
 

@@ -3,6 +3,7 @@
 use super::gap::oids;
 use super::slot_conversion::find_original_slot;
 use crate::model::{RelationId, Xid};
+use crate::source::advisory::QueryError;
 use crate::source::postgres::{Database, SlotFacts, SourceError, SourceOptions};
 
 /// What a first start depends on, besides the slot, the publication and the tables.
@@ -51,7 +52,16 @@ impl Database {
         let publication = options.publication.as_str();
         let schemas = self
             .query(OPERATION, PUBLISHED_SCHEMAS_QUERY, &[&publication])
-            .await?;
+            .await;
+        let schemas = match schemas {
+            // They decide only whether a first start holds a position for a future table.
+            Err(error) if error.is_refusal() => {
+                self.slot_facts(&options.slot).await?.ok_or(error)?;
+                Vec::new()
+            }
+            schemas => schemas?,
+        };
+
         let recovery_slot = self.slot_facts(&options.slot.recovery()).await?;
         let conversion_copy = self.slot_facts(&options.slot.conversion_copy()).await?;
 

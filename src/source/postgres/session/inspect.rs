@@ -27,6 +27,7 @@ pub use slot::{SlotFacts, SlotHolder};
 pub use table::OtherTable;
 
 use crate::model::TableName;
+use crate::source::advisory::Advisory;
 use crate::source::poll::Mapped;
 use crate::source::postgres::connect::login::{self, SessionKind};
 use crate::source::postgres::{Database, Server, SourceError, SourceOptions, UnmatchedEntry};
@@ -43,8 +44,8 @@ const MAX_RETRIES: usize = 2;
 pub struct Facts {
     /// Settings and limits of the server.
     pub server: ServerFacts,
-    /// The connector's role. `None` if it does not exist, which is possible only when connected as
-    /// another role.
+    /// The connector's role. `None` if it does not exist or, when connected as that role, if the
+    /// server has refused the query.
     pub role: Option<RoleFacts>,
     /// The slot, publication and tables.
     pub stream: StreamFacts,
@@ -87,13 +88,21 @@ impl Database {
         options: &SourceOptions,
         role: Option<&str>,
     ) -> Result<Facts, SourceError> {
+        let server = self.server_facts().await?;
+        let privileges = self.role_facts(role).await;
+        let slot = self.slot_facts(&options.slot).await?;
+        let stream = self.collect_stream_facts(options, slot, role).await?;
+
+        // The privileges decide what `setup` grants, and whether a position is held for a future table.
+        let role = if role.is_some() || stream.tables.is_empty() && stream.slot.is_none() {
+            privileges?
+        } else {
+            privileges.or_log("the role's privileges")?.flatten()
+        };
         Ok(Facts {
-            server: self.server_facts().await?,
-            role: self.role_facts(role).await?,
-            stream: {
-                let slot = self.slot_facts(&options.slot).await?;
-                self.collect_stream_facts(options, slot, role).await?
-            },
+            server,
+            role,
+            stream,
         })
     }
 

@@ -23,7 +23,9 @@ impl Database {
         Ok(is_writable.then_some(other))
     }
 
-    async fn is_read_only_by_default(&self) -> Result<bool, SourceError> {
+    pub(in crate::source::postgres) async fn is_read_only_by_default(
+        &self,
+    ) -> Result<bool, SourceError> {
         // NULL selects the default, until the statement ends. `pg_settings` would list every setting.
         let sql =
             "SELECT pg_catalog.set_config('default_transaction_read_only', NULL, true) = 'on'";

@@ -95,6 +95,10 @@ impl SqlDatabase for Database {
         }
     }
 
+    fn is_undefined_name(error: &SqlServerError) -> bool {
+        matches!(error.number(), Some(207 | 208 | 4104))
+    }
+
     fn row_failure(error: &SqlServerError) -> Option<RowFailure> {
         error.row_failure()
     }

@@ -172,5 +172,10 @@ pub(super) fn parse_error(packet: &[u8]) -> MySqlError {
     let message = match fields.0 {
         [b'#', _, _, _, _, _, message @ ..] | message => message,
     };
-    MySqlError::from_server(code, &String::from_utf8_lossy(message))
+    MySqlError::from_packet(
+        code,
+        "",
+        &String::from_utf8_lossy(message),
+        "requesting the binlog",
+    )
 }
