@@ -18,6 +18,7 @@ pub mod oracle;
 mod outboxes;
 mod planned;
 mod polled;
+mod refusals;
 pub mod relay;
 pub mod source;
 mod states;

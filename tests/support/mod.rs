@@ -36,6 +36,7 @@ pub mod second_slot;
 pub mod secured_kafka;
 pub mod service_bus;
 pub mod services;
+pub mod statement_filter;
 pub mod tls_gateway;
 pub mod token_server;
 pub mod topic;

@@ -1,5 +1,7 @@
 //! A TCP proxy that injects network faults between outboxd and PostgreSQL or Kafka.
 
+mod statements;
+
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,6 +13,8 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+
+use super::statement_filter::StatementFilter;
 
 /// A fault that applies to a connection until another one is set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -65,6 +69,7 @@ struct ProxyState {
     target: Mutex<Option<String>>,
     /// The fault applied to new connections.
     fault: Mutex<Fault>,
+    filter: Mutex<Option<StatementFilter>>,
     links: Mutex<Vec<Link>>,
     accepted: AtomicUsize,
 }
@@ -90,6 +95,7 @@ impl Proxy {
             framing,
             target: Mutex::new(None),
             fault: Mutex::new(Fault::None),
+            filter: Mutex::new(None),
             links: Mutex::new(Vec::new()),
             accepted: AtomicUsize::new(0),
         });
@@ -116,6 +122,11 @@ impl Proxy {
     /// Sets the `host:port` to which new connections are forwarded.
     pub fn set_target(&self, target: &str) {
         *lock(&self.shared.target) = Some(target.to_owned());
+    }
+
+    /// Passes the statements of new connections through a filter. They must not use TLS.
+    pub fn set_filter(&self, filter: StatementFilter) {
+        *lock(&self.shared.filter) = Some(filter);
     }
 
     pub fn port(&self) -> u16 {
@@ -186,7 +197,8 @@ async fn accept(listener: TcpListener, shared: Arc<ProxyState>) {
         shared.accepted.fetch_add(1, Ordering::Relaxed);
         let (sender, receiver) = watch::channel(fault);
         lock(&shared.links).push(Link { fault: sender });
-        tokio::spawn(serve(client, target, receiver, shared.framing));
+        let filter = lock(&shared.filter).clone();
+        tokio::spawn(serve(client, target, receiver, shared.framing, filter));
     }
 }
 
@@ -202,6 +214,7 @@ async fn serve(
     target: Option<String>,
     mut fault: watch::Receiver<Fault>,
     framing: Framing,
+    filter: Option<StatementFilter>,
 ) {
     let is_rejected = *fault.borrow() == Fault::Cut;
     let server = match target {
@@ -213,7 +226,7 @@ async fn serve(
         return;
     };
     let _ = (client.set_nodelay(true), server.set_nodelay(true));
-    match forward(&mut client, &mut server, &mut fault, framing).await {
+    match forward(&mut client, &mut server, &mut fault, framing, filter).await {
         CloseReason::Closed => {}
         CloseReason::Reset => {
             let _ = (client.set_zero_linger(), server.set_zero_linger());
@@ -231,6 +244,7 @@ async fn forward(
     server: &mut TcpStream,
     fault: &mut watch::Receiver<Fault>,
     framing: Framing,
+    filter: Option<StatementFilter>,
 ) -> CloseReason {
     let (from_client, to_client) = client.split();
     let (from_server, to_server) = server.split();
@@ -244,12 +258,18 @@ async fn forward(
         fault: fault.clone(),
         frames: Some(FrameTracker::new(framing)),
     };
-    let both = async {
-        tokio::try_join!(
-            upstream.run(from_client, to_server),
-            downstream.run(from_server, to_client)
-        )
+    let requests = async {
+        match (&filter, framing) {
+            (Some(filter), Framing::Postgres) => {
+                statements::forward_postgres(from_client, to_server, filter).await
+            }
+            (Some(filter), Framing::MySql) => {
+                statements::forward_mysql(from_client, to_server, filter).await
+            }
+            _ => upstream.run(from_client, to_server).await,
+        }
     };
+    let both = async { tokio::try_join!(requests, downstream.run(from_server, to_client)) };
     let broken = fault.wait_for(|fault| matches!(fault, Fault::Cut | Fault::HalfOpen));
     tokio::select! {
         biased;

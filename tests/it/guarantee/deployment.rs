@@ -369,6 +369,10 @@ impl Deployment {
         self.oracle.wait_for_last_event(&self.relay).await;
     }
 
+    pub async fn assert_arrived(&mut self) {
+        self.oracle.assert_arrived_in_order(&self.relay).await;
+    }
+
     pub async fn assert_delivered(&mut self) {
         self.oracle.assert_delivered(&self.relay).await;
     }

@@ -152,7 +152,7 @@ impl Relay {
         }
     }
 
-    fn process(&self) -> &Outboxd {
+    pub fn process(&self) -> &Outboxd {
         self.process.as_ref().expect("outboxd was started")
     }
 

@@ -4,12 +4,15 @@ mod binlog;
 mod change_tables;
 mod wal;
 
+use std::any::Any;
+
 use async_trait::async_trait;
 
 pub use self::binlog::Binlog;
 pub use self::change_tables::ChangeTables;
 pub use self::wal::{Publication, Wal};
 use crate::support::outboxd::Setup;
+use crate::support::statement_filter::StatementFilter;
 
 /// Where the connector of a change log stores its position and its gaps.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,6 +41,15 @@ pub trait Source {
 
     /// Returns a connector that has only the options of this source.
     fn connector(&self) -> Setup;
+
+    /// Passes the connector's statements through a filter, for as long as the result is kept.
+    async fn filter_statements(
+        &self,
+        _setup: &mut Setup,
+        _filter: StatementFilter,
+    ) -> Box<dyn Any> {
+        unreachable!("this source cannot refuse statements")
+    }
 
     /// Returns a table's name as `table.include.list` needs it.
     fn qualify(&self, table: &str) -> String;

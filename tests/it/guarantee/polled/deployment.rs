@@ -216,6 +216,10 @@ impl Deployment {
         );
     }
 
+    pub fn read_missing(&mut self) -> Vec<usize> {
+        self.oracle.read_missing()
+    }
+
     pub async fn assert_arrived(&mut self) {
         self.oracle.assert_arrived_in_order(&self.relay).await;
     }

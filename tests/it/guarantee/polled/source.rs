@@ -16,6 +16,7 @@ pub use self::sqlserver::SqlServer;
 use super::deployment::{Columns, OUTBOX, SECOND};
 use crate::guarantee::oracle::Event;
 use crate::support::outboxd::Setup;
+use crate::support::statement_filter::StatementFilter;
 
 /// The SQL that differs between the databases.
 pub struct Syntax {
@@ -48,6 +49,15 @@ pub trait Source {
 
     /// Returns a connector that polls the tables, and detects all that it can.
     fn connector(&self) -> Setup;
+
+    /// Passes the connector's statements through a filter, for as long as the result is kept.
+    async fn filter_statements(
+        &self,
+        _setup: &mut Setup,
+        _filter: StatementFilter,
+    ) -> Box<dyn Any> {
+        unreachable!("this source cannot refuse statements")
+    }
 
     /// Gives the connector's role the privileges that this file needs.
     async fn grant(&self, setup: &mut Setup);

@@ -1,11 +1,15 @@
 //! MySQL's binlog, on a real server.
 
+use std::any::Any;
+
 use async_trait::async_trait;
 
 use super::{Loss, PositionStore, Source, print_setup_script};
 use crate::support::mysql::{Database, Server, Session};
 use crate::support::outboxd::Setup;
+use crate::support::proxy::{Framing, Proxy};
 use crate::support::services::Services;
+use crate::support::statement_filter::StatementFilter;
 
 const PASSWORD: &str = "relay-password";
 
@@ -105,6 +109,16 @@ impl Source for Binlog {
     async fn execute(&self, sql: &str) {
         let sql = format!("BEGIN; {}; COMMIT", sql.trim_end().trim_end_matches(';'));
         self.database.execute(&sql).await;
+    }
+
+    async fn filter_statements(&self, setup: &mut Setup, filter: StatementFilter) -> Box<dyn Any> {
+        let server = format!("127.0.0.1:{}", self.database.server.port());
+        let proxy = Proxy::with_target(&server, Framing::MySql).await;
+        proxy.set_filter(filter);
+
+        setup.set("database.port", &proxy.port().to_string());
+        setup.set("database.ssl.mode", "disabled");
+        Box::new(proxy)
     }
 
     async fn execute_as_application(&self, sql: &str) {

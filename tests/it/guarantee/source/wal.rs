@@ -1,5 +1,7 @@
 //! PostgreSQL's WAL, on a real server.
 
+use std::any::Any;
+
 use async_trait::async_trait;
 
 use super::{Loss, Source};
@@ -8,8 +10,10 @@ use crate::log::gap_matrix::comment;
 use crate::support::database::{TestDatabase, execute};
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
+use crate::support::proxy::Proxy;
 use crate::support::role::{Role, empty_publication};
 use crate::support::services::{Services, postgres_version, skip_test};
+use crate::support::statement_filter::StatementFilter;
 
 const PASSWORD: &str = "relay-password";
 
@@ -139,6 +143,13 @@ impl Source for Wal {
     /// rows. An idle session can delay them for longer than the tests' shortened timers wait.
     async fn execute(&self, sql: &str) {
         execute(&self.database.open_session().await, sql).await;
+    }
+
+    async fn filter_statements(&self, setup: &mut Setup, filter: StatementFilter) -> Box<dyn Any> {
+        let proxy = Proxy::with_postgres_target(self.database.services.pg_port).await;
+        proxy.set_filter(filter);
+        setup.use_database_proxy(&proxy);
+        Box::new(proxy)
     }
 
     async fn execute_as_application(&self, sql: &str) {

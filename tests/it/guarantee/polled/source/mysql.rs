@@ -9,6 +9,7 @@ use crate::guarantee::source::{Binlog, PositionStore, Source as _};
 use crate::support::mysql::Server;
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
+use crate::support::statement_filter::StatementFilter;
 
 const PASSWORD: &str = "relay-password";
 
@@ -62,6 +63,10 @@ impl Source for MySql {
 
     async fn execute(&self, sql: &str) {
         self.0.database.execute(sql).await;
+    }
+
+    async fn filter_statements(&self, setup: &mut Setup, filter: StatementFilter) -> Box<dyn Any> {
+        self.0.filter_statements(setup, filter).await
     }
 
     async fn execute_as_application(&self, sql: &str) {

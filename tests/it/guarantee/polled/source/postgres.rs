@@ -7,7 +7,9 @@ use async_trait::async_trait;
 use super::{OUTBOX, SECOND, Source, Syntax};
 use crate::support::database::{TestDatabase, execute};
 use crate::support::outboxd::Setup;
+use crate::support::proxy::Proxy;
 use crate::support::services::Services;
+use crate::support::statement_filter::StatementFilter;
 
 pub struct Postgres(TestDatabase);
 
@@ -49,6 +51,13 @@ impl Source for Postgres {
 
     async fn execute(&self, sql: &str) {
         self.0.execute(sql).await;
+    }
+
+    async fn filter_statements(&self, setup: &mut Setup, filter: StatementFilter) -> Box<dyn Any> {
+        let proxy = Proxy::with_postgres_target(self.0.services.pg_port).await;
+        proxy.set_filter(filter);
+        setup.use_database_proxy(&proxy);
+        Box::new(proxy)
     }
 
     async fn execute_as_application(&self, sql: &str) {
