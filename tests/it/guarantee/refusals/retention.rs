@@ -46,8 +46,10 @@ async fn retention_waits_until_the_defaults_can_be_evaluated() {
 
     filter.refuse(|statement| statement.contains("FROM (SELECT (NULL::"));
     assert_delivers_without_deleting(&mut deployment).await;
-    let warning = deployment.wait_for_problem("default_mark").await;
-    assert!(warning.contains(REFUSAL), "{warning}");
+    deployment.wait_for_problem("default_mark").await;
+    deployment
+        .run("check")
+        .assert_exit(0, &["no marked row is deleted", REFUSAL]);
 
     filter.reset();
     wait_for_deletion(&deployment).await;
@@ -66,7 +68,5 @@ async fn missing_delete_privilege_stops_only_retention() {
     let fixes = deployment.run("check").suggested_sql();
     let grant = fixes.lines().find(|line| line.starts_with("GRANT DELETE"));
     deployment.source.execute(grant.expect(&fixes)).await;
-    // The next cleanup would begin only in an hour.
-    deployment.restart().await;
     wait_for_deletion(&deployment).await;
 }
