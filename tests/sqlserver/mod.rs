@@ -86,6 +86,7 @@ pub struct DatabaseState {
     acceptor: Option<Arc<openssl::ssl::SslAcceptor>>,
     /// Whether the database is a mirror, which no login can open.
     pub is_mirror: bool,
+    pub refusals: Option<Refusals>,
     /// Whether statements get no response.
     pub is_silent: bool,
     /// Whether the language of the logins puts the day before the month.
@@ -93,6 +94,9 @@ pub struct DatabaseState {
     /// The session that commits during a scan, and the number of scans before that one.
     commit_during_scan: Option<(u64, usize)>,
 }
+
+/// Returns the error for a statement that is refused. It is not asked for the administrator.
+pub type Refusals = Box<dyn Fn(&str) -> Option<SqlError> + Send>;
 
 /// A client session, or a transaction opened directly by a test.
 #[derive(Default)]
@@ -368,6 +372,7 @@ impl DatabaseState {
             redirect: None,
             acceptor: None,
             is_mirror: false,
+            refusals: None,
             is_silent: false,
             is_day_first: false,
             commit_during_scan: None,
@@ -398,6 +403,13 @@ impl DatabaseState {
         if !self.sessions.contains_key(&id) {
             return (Vec::new(), None, true);
         }
+        if self.session(id).user.is_some()
+            && let Some(error) = self.refusals.as_ref().and_then(|refuse| refuse(sql))
+        {
+            self.roll_back(id);
+            return (Vec::new(), Some(error), false);
+        }
+
         self.lock_request_count += usize::from(sql.contains("sp_getapplock"));
         let fault = self
             .faults

@@ -10,6 +10,7 @@ pub mod collector;
 pub mod competing_reader;
 pub mod connect;
 pub mod cosmos;
+pub mod cosmos_proxy;
 pub mod database;
 pub mod exactly_once;
 pub mod guide;

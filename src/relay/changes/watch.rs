@@ -11,6 +11,7 @@ use crate::clock;
 use crate::model::{CaptureView, scale_interval};
 use crate::ops::{CaptureMetrics, ConnectorStatus};
 use crate::source::DatabaseError;
+use crate::source::advisory::QueryError;
 use crate::source::changes::{ChangeSession, ChangeSource, SourcePosition};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -58,11 +59,21 @@ async fn run(
     status: ConnectorStatus,
 ) {
     let (mut session, mut latency) = (None, None);
+    let mut has_reported_refusal = false;
     for poll in (1..=POLLS_PER_SESSION).cycle() {
         let position = stored.lock().clone();
         let measurement = measure(&*source, position.as_ref(), &mut session, &status);
         let result = timeout(POLL_TIMEOUT, measurement).await;
-        // The relay reports the same errors.
+
+        // The relay reports any other error.
+        if let Ok(Err(error)) = &result
+            && let Some(unknown) = error.to_unknown("the connector's lag")
+            && position.is_some()
+            && !std::mem::replace(&mut has_reported_refusal, true)
+        {
+            tracing::info!("{unknown}.");
+        }
+
         let view = result.ok().and_then(Result::ok).flatten();
         // The latency is known only when a new commit has arrived.
         latency = view.and_then(|view| view.latency).or(latency);

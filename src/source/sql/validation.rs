@@ -4,7 +4,7 @@ use super::SqlDatabase;
 use super::conditions::join;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Column, KeySource, MappingOptions, ValueKind, advice};
-use crate::source::advisory::advise;
+use crate::source::advisory::{Advisory, advise};
 use crate::source::poll::findings::ineffective_mark;
 use crate::source::poll::{KEY_OPTION, TableMapping, Transition};
 use crate::source::table::Table;
@@ -85,7 +85,12 @@ pub(in crate::source) async fn validate<D: SqlDatabase, V: Validator<D>>(
     for (option, condition) in conditions {
         if let Some(reason) = validator.check_condition(database, &condition).await? {
             findings.push(invalid_sql(&table.table, option, &reason));
-        } else if let Some(reason) = validator.try_condition(database, &condition).await? {
+            continue;
+        }
+
+        let failure = validator.try_condition(database, &condition).await;
+        let subject = format!("{option} on the rows of table {}", table.name());
+        if let Some(reason) = failure.or_unknown(subject, &mut findings)?.flatten() {
             // A single row may be at fault, which must not keep the others from being sent.
             findings.push(Finding {
                 severity: Severity::Warning,

@@ -4,6 +4,7 @@
 //! so a new statement fails it until it is either advisory or listed. A stress test refuses each
 //! statement in turn, and shows that the listed ones do stop delivery, and that no event is lost.
 
+mod cosmos;
 mod guard;
 mod handshake;
 mod mysql;
@@ -11,6 +12,7 @@ mod postgres;
 mod retention;
 mod scenarios;
 mod site;
+mod sqlserver;
 
 use super::polled::deployment::Columns;
 use super::polled::source as polled;
@@ -55,4 +57,10 @@ sources! {
         Site::of_log(log::Binlog::shared(PositionStore::Table).await);
     polled_mysql: &[mysql::COMMON, mysql::POLLING].concat(),
         Site::of_tables(polled::MySql::new().await, Columns::Mapped, RETENTION);
+    change_tables: &[sqlserver::COMMON, sqlserver::CHANGE_TABLES].concat(),
+        Site::of_log(log::ChangeTables::new(PositionStore::Table).await);
+    polled_sql_server: &[sqlserver::COMMON, sqlserver::POLLING].concat(),
+        Site::of_tables(polled::SqlServer::new().await, Columns::Mapped, RETENTION);
+    cosmos_db: cosmos::POLLING,
+        Site::of_tables(polled::Cosmos::new().await, Columns::Detected, RETENTION);
 }

@@ -43,13 +43,7 @@ pub trait Source {
     fn connector(&self) -> Setup;
 
     /// Passes the connector's statements through a filter, for as long as the result is kept.
-    async fn filter_statements(
-        &self,
-        _setup: &mut Setup,
-        _filter: StatementFilter,
-    ) -> Box<dyn Any> {
-        unreachable!("this source cannot refuse statements")
-    }
+    async fn filter_statements(&self, setup: &mut Setup, filter: StatementFilter) -> Box<dyn Any>;
 
     /// Returns a table's name as `table.include.list` needs it.
     fn qualify(&self, table: &str) -> String;

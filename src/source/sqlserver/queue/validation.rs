@@ -6,6 +6,7 @@ use super::columns::{CatalogColumn, table_columns};
 use super::dialect::{READ_HINTS, bracketed, quoted};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Column, ValueKind};
+use crate::source::RowFailure;
 use crate::source::advisory::Advisory;
 use crate::source::poll::{TableMapping, Transition};
 use crate::source::sql::validation::{OPERATION, SAMPLE_ROWS, validate};
@@ -81,7 +82,13 @@ impl Validator<Database> for TableValidator<'_> {
         condition: &str,
     ) -> Result<Option<String>, SqlServerError> {
         let sql = format!("SELECT COUNT(*) FROM {} WHERE {condition}", self.sample);
-        Ok(database.try_fetch(OPERATION, &sql).await?.err())
+        let Err(error) = database.fetch(OPERATION, &sql).await else {
+            return Ok(None);
+        };
+        match error.row_failure() {
+            Some(RowFailure::Refused(reason)) => Ok(Some(reason)),
+            _ => Err(error),
+        }
     }
 
     async fn check_transition(

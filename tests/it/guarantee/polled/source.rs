@@ -51,13 +51,7 @@ pub trait Source {
     fn connector(&self) -> Setup;
 
     /// Passes the connector's statements through a filter, for as long as the result is kept.
-    async fn filter_statements(
-        &self,
-        _setup: &mut Setup,
-        _filter: StatementFilter,
-    ) -> Box<dyn Any> {
-        unreachable!("this source cannot refuse statements")
-    }
+    async fn filter_statements(&self, setup: &mut Setup, filter: StatementFilter) -> Box<dyn Any>;
 
     /// Gives the connector's role the privileges that this file needs.
     async fn grant(&self, setup: &mut Setup);

@@ -27,8 +27,10 @@ pub async fn refuse_all_advice(mut site: Site, guards: &[Guard]) {
         site.start().await;
         if moment == Moment::Restart {
             let count = site.filter.refused_count();
+            // Cosmos DB has minutes between its periodic queries.
+            let limit = site.filter.statement_count() + RUNNING_STATEMENTS;
             site.wait_until("a periodic query is refused", |site| {
-                site.filter.refused_count() > count
+                site.filter.refused_count() > count || site.filter.statement_count() > limit
             })
             .await;
             site.deliver().await;

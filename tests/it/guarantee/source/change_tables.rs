@@ -1,14 +1,18 @@
 //! SQL Server's change tables, on the mock in `tests/sqlserver`.
 
+use std::any::Any;
+
 use async_trait::async_trait;
 use serde_json::Map;
 
 use super::{Loss, PositionStore, Source, print_setup_script};
 use crate::sqlserver_mock::backup::Backup;
 use crate::sqlserver_mock::pattern::normalize_sql;
+use crate::sqlserver_mock::wire::SqlError;
 use crate::sqlserver_mock::{MockSqlServer, PASSWORD};
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
+use crate::support::statement_filter::{REFUSAL, StatementFilter};
 
 /// The connector's user, which has only what `outboxd setup` grants.
 const USER: &str = "relay";
@@ -69,6 +73,17 @@ impl Source for ChangeTables {
             setup.set(key, value);
         }
         setup
+    }
+
+    async fn filter_statements(&self, _: &mut Setup, filter: StatementFilter) -> Box<dyn Any> {
+        let error = SqlError {
+            number: 1047,
+            message: REFUSAL,
+        };
+        self.mock.state().refusals = Some(Box::new(move |sql: &str| {
+            filter.refuses(sql).then_some(error)
+        }));
+        Box::new(())
     }
 
     fn qualify(&self, table: &str) -> String {

@@ -7,7 +7,9 @@ use serde_json::json;
 
 use super::{Columns, Event, Extras, OUTBOX, Source, Syntax};
 use crate::support::cosmos::{MockCosmos, event_document};
+use crate::support::cosmos_proxy;
 use crate::support::outboxd::Setup;
+use crate::support::statement_filter::StatementFilter;
 
 pub struct Cosmos {
     name: String,
@@ -31,6 +33,12 @@ impl Source for Cosmos {
 
     fn connector(&self) -> Setup {
         self.mock.connector_setup()
+    }
+
+    async fn filter_statements(&self, setup: &mut Setup, filter: StatementFilter) -> Box<dyn Any> {
+        let endpoint = cosmos_proxy::start(&self.mock.endpoint, filter).await;
+        setup.set("azure.cosmos.account.endpoint", &endpoint);
+        Box::new(())
     }
 
     async fn grant(&self, _: &mut Setup) {}

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use super::{OUTBOX, SECOND, Source, Syntax};
 use crate::guarantee::source::{ChangeTables, PositionStore, Source as _, print_setup_script};
 use crate::support::outboxd::Setup;
+use crate::support::statement_filter::StatementFilter;
 
 /// The database and the user of the log's adapter, without any capture.
 pub struct SqlServer(ChangeTables);
@@ -36,6 +37,10 @@ impl Source for SqlServer {
         setup.use_polling();
         setup.set("table.include.list", &format!("dbo.{OUTBOX},dbo.{SECOND}"));
         setup
+    }
+
+    async fn filter_statements(&self, setup: &mut Setup, filter: StatementFilter) -> Box<dyn Any> {
+        self.0.filter_statements(setup, filter).await
     }
 
     async fn grant(&self, setup: &mut Setup) {
