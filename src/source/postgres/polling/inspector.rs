@@ -54,7 +54,7 @@ impl Inspector for Database {
             access: Vec::new(),
             is_ordered_by_application: false,
             wakeup: Wakeup::Polling(""),
-            others: Vec::from_iter(check_json_key(table)),
+            others: Vec::new(),
         };
 
         // Without this privilege, the server cannot even resolve the table's name.
