@@ -26,6 +26,8 @@ async fn check_names_each_privilege_that_polling_lacks() {
         let privileges = format!("{privileges} ON [dbo].[OutboxMessages]");
         assert_fix_restores(&mock, &setup, &privileges, 3);
     }
+    // Only retention needs this one.
+    assert_fix_restores(&mock, &setup, "DELETE ON [dbo].[OutboxMessages]", 0);
     mock.assert_no_unknown_statements();
 }
 

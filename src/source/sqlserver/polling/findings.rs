@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-use crate::model::finding::Finding;
+use crate::model::finding::{Finding, Severity};
 use crate::model::{ErrorChain, ErrorClass, TableName, TypeOid, advice, sql};
 use crate::source::poll::findings::NEW_COLUMN_CONDITION;
 use crate::source::poll::{Keep, NumberSource, QueueProblem, TableMapping, findings};
@@ -157,13 +157,14 @@ fn check_privileges(table: &TableMapping, report: &TableDetails) -> Option<Findi
     let can_deliver = table.keep() == Keep::NotAtAll
         && !table.has_sql_states()
         && missing_privileges == facts.not_updatable;
-    let finding = if can_deliver {
-        Finding::warning
-    } else {
-        Finding::error
-    };
     let missing_privileges = missing_privileges.join(", ");
-    Some(finding(
+    let severity = if can_deliver {
+        Severity::Warning
+    } else {
+        findings::privilege_severity(table, &missing_privileges)
+    };
+    Some(Finding::with_fix(
+        severity,
         format!(
             "User {} lacks privileges on table {name}: {missing_privileges}.",
             facts.role
