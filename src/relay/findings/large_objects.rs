@@ -44,7 +44,7 @@ async fn search_outboxes(config: &PostgresSettings) -> Result<Vec<Finding>, Fail
 }
 
 fn unknown(subject: &str, cause: &dyn Display) -> Finding {
-    Finding::warning(
+    Finding::unknown(
         format!(
             "It is unknown whether payloads in {subject} are the numbers of large objects: {cause}."
         ),
