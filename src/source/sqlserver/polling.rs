@@ -358,8 +358,9 @@ impl PollSession for Session {
     }
 
     async fn check_server(&self) -> Result<Vec<Finding>> {
-        let state = self.database.state().await?;
-        Ok(vec![findings::report_server(&state, &self.database)])
+        let state = self.database.state().await;
+        let report = state.map(|state| [findings::report_server(&state, &self.database)]);
+        Ok(advise("the server's version", report)?)
     }
 
     async fn check_table(&self, table: &TableMapping) -> Result<Vec<Finding>> {
