@@ -123,7 +123,8 @@ impl Database {
     /// Returns the records in the comments of all publications of the database.
     pub(crate) async fn recorded_slots(&self) -> Result<Vec<RecordedSlot>, SourceError> {
         let sql = "SELECT pubname::text, comment
-                   FROM pg_catalog.pg_publication, pg_catalog.obj_description(oid, 'pg_publication') AS comment
+                   FROM pg_catalog.pg_publication p, coalesce(
+                       (SELECT description FROM pg_catalog.pg_description WHERE objoid = p.oid AND classoid = p.tableoid), '') AS comment
                    WHERE pg_catalog.strpos(comment, $1) > 0 ORDER BY pubname";
         let operation = "looking up the connectors on record";
 

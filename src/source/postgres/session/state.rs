@@ -30,9 +30,10 @@ impl Database {
         options: &SourceOptions,
         role: Option<&str>,
     ) -> Result<StateComments, SourceError> {
+        // The function `obj_description` would plan its query again for each run.
         let sql = format!(
             "SELECT reads.system::text, reads.since, p.pubname::text,
-                    pg_catalog.obj_description(p.oid, 'pg_publication'),
+                    (SELECT description FROM pg_catalog.pg_description WHERE objoid = p.oid AND classoid = p.tableoid),
                     coalesce(pg_catalog.pg_has_role(r.oid, p.pubowner, 'USAGE'), false)
              FROM (SELECT {}) AS reads
              LEFT JOIN pg_catalog.pg_publication p ON p.pubname = $1 OR pg_catalog.starts_with(p.pubname::text, '{}')

@@ -175,7 +175,7 @@ impl PublicationFacts {
                 // inconclusive.
                 "SELECT p.puballtables, p.pubinsert, p.pubupdate, p.pubdelete, p.pubviaroot,
                         coalesce(pg_catalog.pg_has_role(r.oid, p.pubowner, 'USAGE'), false),
-                        pg_catalog.obj_description(p.oid, 'pg_publication'),
+                        (SELECT description FROM pg_catalog.pg_description WHERE objoid = p.oid AND classoid = p.tableoid),
                         (SELECT CASE
                              WHEN pg_catalog.age(p.xmin) > pg_catalog.age(s.catalog_xmin) THEN true
                              WHEN NOT EXISTS (SELECT FROM pg_catalog.pg_replication_slots other
