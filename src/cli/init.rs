@@ -159,8 +159,12 @@ impl InitArgs {
 
     /// Runs the command. An error has already been printed.
     async fn run(&self, url: &DatabaseUrl, report: &Report<'_>) -> Result<Exit, Exit> {
-        // This configuration is also used to connect before the table is known.
-        let draft = self.draft_new_table(url, Mode::Poll, false);
+        // This configuration is also used to connect before the table is known. Any options for
+        // the rows' states are incomplete until then.
+        let mut draft = self.draft_new_table(url, Mode::Poll, false);
+        draft
+            .0
+            .retain(|setting| DraftSection::of(&setting.key) != DraftSection::RowStates);
         let config = self.load_draft(url.secret(), &draft);
         // The loader takes all the draft's options for those of `--set`, although most are not.
         let config = config.map_err(|it| usage_error(it.to_string().replace("--set: ", "")))?;

@@ -202,7 +202,7 @@ async fn binary_key_that_is_sent_as_a_placeholder_is_reported() {
             setup.set("outboxd.message.key", "PartitionKey->id");
             setup
                 .run_command("check", &[])
-                .assert_exit(1, &["SQL Server cannot search"]);
+                .assert_exit(3, &["SQL Server cannot search"]);
         }
     }
 }
