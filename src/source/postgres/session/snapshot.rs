@@ -3,6 +3,7 @@
 use postgres_protocol::escape::escape_literal;
 
 use crate::model::{Lsn, SlotName};
+use crate::source::advisory::QueryError;
 use crate::source::postgres::connect::connection::Connection;
 use crate::source::postgres::connect::login::{self, SessionKind};
 use crate::source::postgres::session::rows::RowReader;
@@ -45,7 +46,11 @@ impl SnapshotSession {
         let settings = session_settings(connection.major_version(), None);
         connection.execute(OPERATION, &settings).await?;
         for setting in DEAD_CLIENT_DETECTION {
-            let _ = connection.execute(OPERATION, setting).await;
+            match connection.execute(OPERATION, setting).await {
+                // Otherwise the end of this response would be taken for the next one.
+                Err(error) if error.is_refusal() => connection.wait_until_ready(OPERATION).await?,
+                result => result?,
+            }
         }
         // Running a statement also activates the server's client connection checks.
         let row = connection

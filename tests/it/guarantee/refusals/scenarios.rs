@@ -55,8 +55,17 @@ pub async fn refuse_all_advice(mut site: Site, guards: &[Guard]) {
 
 pub async fn refuse_each_statement(create_site: impl AsyncFn() -> Site, guards: &[Guard]) {
     let mut site = create_site().await;
-    let mut stopping = Vec::new();
+    let mut stopping = Vec::<String>::new();
     for (moment, statement) in record(&mut site).await {
+        // Such a trial needs a new database, so it is left out if a restart has shown the result.
+        if moment == Moment::FirstStart
+            && stopping
+                .iter()
+                .any(|known| shape(known) == shape(&statement))
+        {
+            continue;
+        }
+
         println!("{moment:?}: {statement:.300}");
         let stops = if moment == Moment::FirstStart {
             stops_delivery(&mut create_site().await, moment, &statement).await
@@ -83,7 +92,7 @@ pub async fn refuse_each_statement(create_site: impl AsyncFn() -> Site, guards: 
     assert!(mistakes.is_empty(), "{mistakes:#?}");
 }
 
-/// Returns one statement of each shape for each moment, without a first start's that a restart repeats.
+/// Returns one statement of each shape for each moment.
 async fn record(site: &mut Site) -> Vec<(Moment, String)> {
     let take = |site: &Site| {
         let statements = site.filter.reset().into_iter();
@@ -91,13 +100,12 @@ async fn record(site: &mut Site) -> Vec<(Moment, String)> {
     };
 
     site.start().await;
-    let mut first_start = take(site);
+    let first_start = take(site);
     site.stop().await;
     site.filter.reset();
 
     site.start().await;
     let restart = take(site);
-    first_start.retain(|shape, _| !restart.contains_key(shape));
 
     site.deliver().await;
     site.wait_until("the periodic checks have run", |site| {
