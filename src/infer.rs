@@ -197,9 +197,10 @@ impl CandidateTable<'_> {
         let (state, clocks) = (StateColumns::infer(self), Clocks::infer(self));
         let pending = state.pending(&clocks);
         let failure = state.failure(&pending);
+        let ignored = state.ignored(&pending, &clocks);
         let mut settings = vec![pending];
         settings.extend(state.due(&clocks));
-        settings.push(state.ignored(&clocks));
+        settings.push(ignored);
         match disposal {
             Disposal::Mark => {
                 settings.extend(state.mark_settings(&clocks));

@@ -8,10 +8,12 @@ use super::state::StateColumns;
 use crate::model::MappingOptions;
 
 impl StateColumns<'_> {
-    pub(super) fn ignored(&self, clocks: &Clocks) -> Setting {
+    pub(super) fn ignored(&self, pending: &Setting, clocks: &Clocks) -> Setting {
+        // Of only two states, the user names one as pending and the other as delivered.
         let by_status = self
             .status
             .as_ref()
+            .filter(|status| pending.value.is_some() || !status.has_only_two_unknown_values())
             .and_then(|status| status.left_out_sql());
         let excluded = self.exclusions().into_iter();
         let excluded = excluded.map(|condition| format!("NOT ({})", condition.sql));

@@ -189,6 +189,10 @@ impl<'t> StatusColumn<'t> {
         self.condition(self.with(Meaning::Delivered))
     }
 
+    pub(super) fn has_only_two_unknown_values(&self) -> bool {
+        self.values.len() == 2 && self.with(Meaning::Unknown).count() == 2
+    }
+
     /// Returns the condition for the values that are final, and for the sampled ones without a known
     /// meaning, about which the user is asked or told.
     pub(super) fn left_out_sql(&self) -> Option<String> {

@@ -115,12 +115,20 @@ fn find_requirements(sql: &QueueSql<'_>, columns: &[ColumnUse]) -> Vec<Requireme
             let is_stable = |column: &ColumnUse| {
                 column.is_application_data() && (is_immutable || !column.is_time())
             };
-            let mut used = columns.iter().filter(|column| mentions(term, &column.name));
-            if !used.all(is_stable) {
+            let used = columns.iter().filter(|column| mentions(term, &column.name));
+            if !used.clone().all(is_stable) {
                 continue;
             }
 
-            let ignored = sql.mapping.ignored.iter().map(ToString::to_string);
+            // A list of ignored states does not show that a type is left out on purpose.
+            let is_related =
+                |ignored: &&Predicate| used.clone().any(|column| ignored.uses_column(&column.name));
+            let ignored = sql
+                .mapping
+                .ignored
+                .iter()
+                .filter(is_related)
+                .map(ToString::to_string);
             let accepted = join([format!("({term})")].into_iter().chain(ignored), " OR ");
             requirements.push(Requirement {
                 option,

@@ -182,14 +182,20 @@ async fn offered_answers_and_a_login_give_a_safe_file() {
 
     let mut setup = user.setup();
     setup.arguments.clear();
-    let adopt = setup.run_command("adopt", &[]);
-    adopt.assert_exit(
-        0,
-        &[
-            "Before you switch:",
-            "CREATE INDEX",
-            "matches both",
-            "share a key",
-        ],
-    );
+    assert_lines(&user, &["outboxd.poll.ignored=1 = 0"]);
+    let overlap = "--set=outboxd.poll.ignored=message_status IN (1, 2)";
+    let notes = [
+        "Before you switch:",
+        "CREATE INDEX",
+        "matches both",
+        "share a key",
+    ];
+    setup
+        .run_command("adopt", &[overlap])
+        .assert_exit(0, &notes);
+
+    let too_narrow = "--set=outboxd.poll.pending=message_status = 1 AND id > 1";
+    setup
+        .run_command("adopt", &[overlap, too_narrow])
+        .assert_exit(1, &["does not fit this part"]);
 }
