@@ -57,7 +57,8 @@ pub(super) fn execute(cdc: &mut CdcState, sql: &str, values: &[Value]) -> Statem
         );
     }
 
-    let statement = recognise(sql)?;
+    // Release 0.1.4 has no cast.
+    let statement = recognise(&sql.replace("table_id * ", "CAST(table_id AS bigint) * "))?;
     let Some(positions) = &mut cdc.positions else {
         return Some(Err(INVALID_OBJECT_NAME));
     };
