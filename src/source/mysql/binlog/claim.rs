@@ -5,7 +5,7 @@
 //! stopped before a standby starts. Locks are per server, so all instances need the same endpoint.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use openssl::sha::sha256;
@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::source::BinlogSource;
 use crate::model::{ConnectorIdentity, scale_interval};
+use crate::source::advisory::QueryError;
 use crate::source::mysql::connection::Connection;
 use crate::source::mysql::error::MySqlError;
 
@@ -37,6 +38,8 @@ struct Lease {
     lock: String,
     expiry: Mutex<Instant>,
     lost: CancellationToken,
+    /// The server's error, if it has refused a renewal.
+    refusal: OnceLock<String>,
 }
 
 /// The session that holds a connector's lock.
@@ -68,6 +71,7 @@ impl Claim {
             lock,
             expiry: Mutex::new(started + LEASE),
             lost: CancellationToken::new(),
+            refusal: OnceLock::new(),
         });
         let (mut renewal, renewed) = (JoinSet::new(), Arc::clone(&lease));
         renewal.spawn(async move {
@@ -122,13 +126,23 @@ impl Lease {
                 Ok(Ok(false)) | Err(_) => Err(self.lost_error()),
             }
         };
-        check.await.inspect_err(|_| self.lost.cancel())?;
+        check.await.inspect_err(|error: &MySqlError| {
+            if error.is_refusal() {
+                self.refusal.get_or_init(|| error.to_string());
+            }
+            self.lost.cancel();
+        })?;
+
         let mut expiry = self.expiry.lock();
         *expiry = (started + LEASE).max(*expiry);
         Ok(())
     }
 
     fn lost_error(&self) -> MySqlError {
+        if let Some(refusal) = self.refusal.get() {
+            return MySqlError::NotYet(format!("could not renew the connector's lock: {refusal}"));
+        }
+
         let cause = io::Error::other("the session has ended, or has not responded in time");
         let server = &self.connection.server().address;
         MySqlError::from_io(server, "holding the connector's lock", cause)
