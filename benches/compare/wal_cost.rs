@@ -71,10 +71,12 @@ async fn measure_idling(testbed: &Testbed, builds: &[Contender]) {
     let mut replicas = Vec::new();
     for (name, role, tables) in IDLE_CASES {
         for build in builds {
-            let mut case = Case::new(testbed, *build).await;
+            // The `setup` of an earlier release may give every role the publication.
+            let mut case = Case::new(testbed, Contender::Outboxd).await;
             case.create_tables(tables, "(id int)").await;
             role.configure(&mut case.setup, &case.database);
             role.create(&case.setup, &case.database).await;
+            testbed.binary(*build).clone_into(&mut case.setup.program);
 
             replicas.push(case.setup.start().await);
             replicas.push(case.start_standby().await);
