@@ -231,14 +231,17 @@ fn gap_at_start(server: &mut Server, mut process: Tracker) -> Gap {
 }
 
 #[test]
-fn slot_advanced_after_a_kill_equals_the_relays_own_progress() {
-    for has_failover in [false, true] {
+fn slot_moved_after_a_kill_equals_the_relays_own_progress() {
+    for (is_recreated, has_failover) in [(false, false), (false, true), (true, true)] {
         let [lost, harmless] = [true, false].map(|is_lost| {
             let mut server = Server::new(true);
             drop(server.run());
             if is_lost {
                 server.commit();
                 server.advance_slot();
+                if is_recreated {
+                    server.now.reads.transactions = 0;
+                }
             } else {
                 server.deliver();
             }
