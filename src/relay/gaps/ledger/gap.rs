@@ -241,6 +241,7 @@ impl Gap {
         let mut period = Self {
             expires_at: Some(expiry),
             warns_until: result.has_unmatched_rows.then_some(expiry),
+            holds_cleanup: self.holds_cleanup || result.has_unmatched_rows,
             result: Some(result.clone()),
             ..self.clone()
         };
@@ -447,7 +448,7 @@ impl Gap {
                     self.command(config, is_stored),
                 ),
             };
-            let assessment = if self.is_quiet() {
+            let assessment = if self.is_quiet() && self.warning_end().is_none() {
                 "No bypass was observed, and no action is needed"
             } else {
                 "No bypass was observed"
@@ -526,6 +527,18 @@ mod tests {
             "from 2026-03-04 05:05:07.123+00, detected at 2026-03-04 05:06:07.000+00"
         );
         assert_eq!(period(r#"{"id":1}"#), "from an unknown time");
+    }
+
+    #[test]
+    fn row_without_a_record_pauses_cleanup() {
+        for has_unmatched_rows in [false, true] {
+            let result = AuditResult {
+                has_unmatched_rows,
+                ..AuditResult::default()
+            };
+            let period = Gap::default().to_unverified(None, &result);
+            assert_eq!(period.holds_cleanup, has_unmatched_rows);
+        }
     }
 
     #[test]

@@ -70,7 +70,8 @@ fn has_taken(stored: &Stored, gap: &Gap) -> bool {
 }
 
 fn has_closed(stored: &Stored, gap: &Gap) -> bool {
-    has_taken(stored, gap) && find_copy(stored, gap).is_none()
+    let is_open = stored.gaps.open.iter().any(|open| open.id == gap.id);
+    has_taken(stored, gap) && !is_open && find_copy(stored, gap).is_none()
 }
 
 #[cfg(test)]
@@ -140,6 +141,15 @@ mod tests {
         let gap = stored.gaps.open.remove(0);
         stored.gaps.unverified = Some(gap.to_unverified(None, &AuditResult::default()));
         stored
+    }
+
+    #[test]
+    fn period_outlasts_its_unaudited_copy_in_a_former_store() {
+        let comment = with_suspicion(1, 10, false);
+        let topic = moved(&Stored::default(), &comment);
+        let comment = left_unverified(moved(&comment, &topic));
+
+        assert!(moved(&comment, &topic).gaps.unverified.is_some());
     }
 
     #[test]
