@@ -340,9 +340,10 @@ fn describe_row_error<'m>(code: u16, state: &str, message: &'m str) -> Option<&'
         1292 | 1300 | 1366 | 1367 | 1411 | 1525 | 1690 | 3140 | 3141 | 3854 | 3988 => {
             "A value in the statement or in a row cannot be converted"
         }
-        1644 => "A trigger or routine signalled an error",
+        // The server sends neither of the ranges, so a signal has set the number.
+        1644 | 5000..=5999 | 20_000.. => "A trigger or routine signalled an error",
         // Partitions, functional indexes, and a trigger's query.
-        1172 | 1369 | 1526 | 1591 | 1748 | 3751 | 3752 | 3903..=3907 => OMITTED,
+        1172 | 1369 | 1456 | 1526 | 1591 | 1748 | 3751 | 3752 | 3903..=3907 => OMITTED,
         // The arguments of functions, including regular expressions and JSON.
         1139 | 1210 | 1256..=1260 | 3143..=3158 | 3685..=3700 | 4035..=4046 => OMITTED,
         _ if ROW_STATES.iter().any(|class| state.starts_with(class)) => OMITTED,
@@ -534,6 +535,7 @@ mod tests {
             (3146, "22032"),
             (9999, "22003"),
             (30001, "45000"),
+            (30001, "HY000"),
         ] {
             let error = MySqlError::from_packet(code, state, "secret", "marking");
             assert!(error.row_failure().is_some(), "{code}");

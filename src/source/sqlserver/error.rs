@@ -201,7 +201,7 @@ fn is_row_error(number: u32) -> bool {
         // Constraints and sizes
         | 511 | 515 | 547 | 550 | 1946 | 8152 | 33504
         // A trigger has ended the transaction.
-        | 3609 | 3616
+        | 266 | 3609 | 3616 | 3930
     );
     has_harmless_message || substitute_message(number).is_some()
 }
@@ -223,6 +223,12 @@ fn substitute_message(number: u32) -> Option<&'static str> {
 }
 
 fn redact(number: u32, message: &str) -> String {
+    let has_only_names =
+        message.ends_with("does not exist") || message.contains("supported in Babelfish");
+    if number == BABELFISH_ERROR && !has_only_names {
+        return "The message is omitted, because it may quote a row".to_owned();
+    }
+
     let message = substitute_message(number).unwrap_or(message);
     message.trim_end_matches('.').to_owned()
 }
@@ -305,8 +311,16 @@ mod tests {
     }
 
     #[test]
+    fn babelfish_error_keeps_names_but_no_values() {
+        let missing = r#"relation "outbox" does not exist"#;
+        let invalid = r#"invalid input syntax for type integer: "secret""#;
+        assert_eq!(redact(BABELFISH_ERROR, missing), missing);
+        assert!(!redact(BABELFISH_ERROR, invalid).contains("secret"));
+    }
+
+    #[test]
     fn other_errors_keep_their_operation_and_text_and_blame_no_row() {
-        for number in [40544, 701, 468, 1047, 208, 297, BABELFISH_ERROR] {
+        for number in [40544, 701, 468, 1047, 208, 297] {
             let error = server_error(number);
             assert_eq!(error.row_failure(), None, "{number}");
             assert!(

@@ -156,7 +156,7 @@ impl Inspector for Database {
             access: Vec::new(),
             is_ordered_by_application: false,
             wakeup: Wakeup::Polling(""),
-            others: Vec::new(),
+            others: Vec::from_iter(findings::check_binary_json(table)),
         };
 
         let details = self.report_table(table).await;

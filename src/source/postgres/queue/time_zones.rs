@@ -81,7 +81,9 @@ impl TableMapping {
             .query_text_rows(OPERATION, &self.zone_probe())
             .await
         {
-            Err(SourceError::Server { message, .. }) if message.contains("time zone") => {
+            Err(SourceError::Server { message, .. })
+                if message.contains("time zone") && !message.contains("time zone: ") =>
+            {
                 return Ok(vec![invalid_zone(self, &message)]);
             }
             rows => rows.or_unknown(&subject, &mut findings)?,

@@ -138,7 +138,7 @@ pub(super) fn add_details(report: &mut TableReport, table: &TableMapping, detail
     report.missing_indexes = check_indexes(table, details);
     report.access.extend(check_privileges(table, details));
     report.is_ordered_by_application = details.facts.numbers == NumberSource::Application;
-    report.others = check_keys(table, details);
+    report.others.extend(check_keys(table, details));
 }
 
 fn check_privileges(table: &TableMapping, report: &TableDetails) -> Option<Finding> {
@@ -178,7 +178,7 @@ fn check_privileges(table: &TableMapping, report: &TableDetails) -> Option<Findi
 }
 
 /// Refuses a key or topic that the server would have to find in a binary column, which it reads as UTF-16.
-fn check_binary_json(table: &TableMapping) -> Option<Finding> {
+pub(super) fn check_binary_json(table: &TableMapping) -> Option<Finding> {
     let queue = Database::sql(table);
     let values = String::from_iter(queue.computed_values().chain(queue.key_expression()));
     let column = table.relation().columns.iter().find(|column| {
@@ -200,7 +200,7 @@ fn check_binary_json(table: &TableMapping) -> Option<Finding> {
 /// Checks the columns that identify and order the rows.
 fn check_keys(table: &TableMapping, report: &TableDetails) -> Vec<Finding> {
     let name = table.name();
-    let mut results = Vec::from_iter(check_binary_json(table));
+    let mut results = Vec::new();
     if report.has_filtered_key {
         let column = table.identity_columns().concat();
         let message = format!(
