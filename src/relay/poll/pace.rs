@@ -25,8 +25,6 @@ pub(super) struct Pace {
 impl Pace {
     /// Polls get 4% of a server's core. Their pause alone never makes an event late.
     pub(super) const POLLS: Self = Self::new(24, Duration::from_secs(30));
-    /// The check for migrations gets 1%. The events of a new table wait for it.
-    pub(super) const CATALOG: Self = Self::new(100, Duration::from_secs(30));
     /// Counts and searches get 1% each.
     pub(super) const UPKEEP: Self = Self::new(100, Duration::from_secs(300));
 

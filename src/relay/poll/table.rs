@@ -476,7 +476,7 @@ impl PolledTable {
                 is_released |= self.blocked.set_dead_keys(keys);
             }
             self.cursor.rewind();
-            self.next_sweep = now + self.sweep_interval();
+            self.next_sweep = now + scale_interval(SWEEP_INTERVAL);
         }
 
         if is_released {

@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use super::event_columns::FirstColumns;
 use super::outboxes::PollPlanner;
-use super::pace::Pace;
 use super::table::PolledTable;
 use super::table_guard::TableGuard;
 use super::unmarked::UnmarkedRows;
@@ -40,8 +39,6 @@ pub(super) struct CatalogWatch {
     is_provisional: bool,
     inspected_at: Instant,
     checked_at: Instant,
-    pace: Pace,
-    pub(super) round_trip: Duration,
 }
 
 impl CatalogWatch {
@@ -50,7 +47,7 @@ impl CatalogWatch {
     }
 
     pub(super) fn next_check(&self, activity: Activity) -> Instant {
-        self.checked_at + activity.catalog_interval().max(self.pace.pause())
+        self.checked_at + activity.catalog_interval()
     }
 
     /// Returns whether the tables must be inspected again.
@@ -61,10 +58,7 @@ impl CatalogWatch {
             return Ok(true);
         }
 
-        let version = session.catalog_version().await?;
-        self.pace
-            .record(self.checked_at, clock::now(), self.round_trip);
-        Ok(version != self.version)
+        Ok(session.catalog_version().await? != self.version)
     }
 }
 
@@ -154,8 +148,6 @@ impl PolledTables {
             problem,
             inspected_at: now,
             checked_at: now,
-            pace: Pace::CATALOG,
-            round_trip: Duration::ZERO,
         };
         Ok((watch, planner.translator))
     }

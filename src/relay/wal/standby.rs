@@ -56,18 +56,18 @@ pub(super) async fn stand_by(
         Some(broker_check)
     };
     tokio::select! {
-            biased;
-            outcome = slot_release => outcome?,
-            () = monitor.smart_shutdown() => {
-    return Err(SourceError::Io {
-    server: database.server().to_string(),
-    doing: "waiting for the replication slot",
-    source: io::Error::other("the server is shutting down"),
-    });
-            }
-            // Another instance can take the slot between two checks. This one is then its standby.
-            outcome = wait_for_other_holder(database, slot, pid), if is_own => return outcome,
+        biased;
+        outcome = slot_release => outcome?,
+        () = monitor.smart_shutdown() => {
+            return Err(SourceError::Io {
+                server: database.server().to_string(),
+                doing: "waiting for the replication slot",
+                source: io::Error::other("the server is shutting down"),
+            });
         }
+        // Another instance can take the slot between two checks. This one is then its standby.
+        outcome = wait_for_other_holder(database, slot, pid), if is_own => return outcome,
+    }
     status.set_starting();
     tracing::info!("Replication slot {slot} is free.");
     Ok(())

@@ -65,24 +65,32 @@ impl PollLoop<'_, '_> {
         }
     }
 
+    async fn measure_round_trip(&mut self) -> Result<(), Failure> {
+        let timeout = self.session.stall_timeout();
+        let started = clock::now();
+        let round_trip = match self.health.watch_stall(timeout, self.session.ping()).await {
+            Err(error) if !error.is_refusal() => return Err(error.into()),
+            Ok(false) => Duration::MAX,
+            // A refusal takes a round trip too.
+            _ => clock::elapsed(started),
+        };
+
+        for table in self.tables.iter_mut() {
+            table.round_trip = round_trip;
+        }
+        Ok(())
+    }
+
     /// Refreshes the backlog and request charge metrics, and the problems that need a query.
     pub(super) async fn refresh_metrics(&mut self) -> Result<(), Failure> {
         let timeout = self.session.stall_timeout();
-        let started = clock::now();
-        let ping = self.health.watch_stall(timeout, self.session.ping()).await;
-        let mut round_trip = clock::elapsed(started);
+        // A refusal would abort the transaction that holds the locks.
         let holds_locks = self.marking.holds_locks();
-        match ping {
-            Err(error) if !error.is_refusal() => return Err(error.into()),
-            // A refusal takes a round trip too, but it aborts a transaction.
-            Err(_) if holds_locks => self.session.unlock_rows().await?,
-            Ok(false) => round_trip = Duration::MAX,
-            _ => {}
+        if !holds_locks {
+            self.measure_round_trip().await?;
         }
 
-        self.catalog.round_trip = round_trip;
         for table in self.tables.iter_mut() {
-            table.round_trip = round_trip;
             let report = Box::pin(table.report(self.session, self.polling, holds_locks));
             self.health.watch_stall(timeout, report).await?;
         }

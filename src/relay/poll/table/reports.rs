@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::{MIN_BACKLOG_ROWS, PolledTable, SWEEP_INTERVAL};
+use super::{MIN_BACKLOG_ROWS, PolledTable};
 use crate::clock;
 use crate::config::Polling;
-use crate::model::{Cause, OldestEvent, Problem, scale_interval};
+use crate::model::{Cause, OldestEvent, Problem};
 use crate::relay::error::Failure;
 use crate::relay::poll::backlog::dead_rows_finding;
 use crate::relay::poll::stranded::StrandedWatch;
@@ -32,7 +32,6 @@ impl PolledTable {
         if may_count && (has_backlog || self.must_count || self.counts.is_due(clock::now())) {
             self.report_rows(session, polling).await?;
             self.check_default_mark(session).await?;
-            self.next_sweep = self.next_sweep.min(clock::now() + self.sweep_interval());
         }
         self.metrics.set_rejected_rows(self.blocked.count());
 
@@ -41,16 +40,6 @@ impl PolledTable {
         let detail = detail.await?.flatten();
         self.frozen_instance = detail.map(|detail| Problem::new(Cause::InstanceFrozen, detail));
         Ok(())
-    }
-
-    /// Returns the interval between rescans, which read the same rows as a count.
-    pub(super) fn sweep_interval(&self) -> Duration {
-        let shortest = scale_interval(SWEEP_INTERVAL);
-        if self.must_count {
-            shortest
-        } else {
-            shortest.max(self.counts.pause())
-        }
     }
 
     /// Puts a count into the metrics. Returns `None` if the server has refused it.
