@@ -185,11 +185,8 @@ async fn check_privileges(database: &Database, table: &TableMapping) -> Result<O
     let mut unknown = None;
     for (privilege, probe) in probes {
         match database.connection.execute(&probe).await {
-            Err(error) if is_denied(&error) => {
-                if !missing.contains(&privilege) {
-                    missing.push(privilege);
-                }
-            }
+            Err(error) if is_denied(&error) && missing.contains(&privilege) => {}
+            Err(error) if is_denied(&error) => missing.push(privilege),
             // The server objects to the probe's NULL only after it has checked the privilege.
             Err(error) if error.to_row_failure().is_none() => {
                 let subject = format!("the privileges on table {}", table.name());
