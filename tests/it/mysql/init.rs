@@ -148,7 +148,8 @@ async fn verify(server: &Server, shape: &Shape) {
         1,
         &[
             "the state of new rows",
-            "difference:\n- The worker's records",
+            "Cannot tell whether",
+            "\n- The worker's records",
         ],
     );
     assert!(!adopt.stdout.contains("NOT safe"), "{adopt}");

@@ -109,6 +109,13 @@ async fn suspicion_pages_for_and_sends_only_the_rows_of_its_period() {
     outbox.reconnect().await;
     let warning = relay.wait_for_cause("gap_unverified").await;
     assert_eq!(relay.find_problem("gap_open").await, None);
+    let is_listed = async || {
+        list_gaps(&outbox)
+            .stdout
+            .contains("are unverified")
+            .then_some(())
+    };
+    eventually("the period is stored", is_listed).await;
     send_missing(&outbox, &find_gap(&warning)).assert_exit(1, &["--send-unknown"]);
     assert_eq!(outbox.delivered_ids(), [3]);
 
