@@ -87,9 +87,11 @@ impl StrandedWatch {
         table: &TableMapping,
     ) -> Result<StrandedRows, DatabaseError> {
         let new_rows = std::mem::take(&mut self.new_rows);
-        // The pages report any failure that is not peculiar to this statement.
-        if let Ok(Some(rows)) = session.seek_stranded_rows(table).await {
-            return Ok(rows);
+        match session.seek_stranded_rows(table).await {
+            Ok(Some(rows)) => return Ok(rows),
+            Err(error) if !error.is_refusal() => return Err(error),
+            // The pages report any refusal that is not peculiar to this statement.
+            _ => {}
         }
 
         let scale = (1 + new_rows / ROWS_PER_SCALE).min(StrandedScan::MAX_SCALE.into()) as u32;
