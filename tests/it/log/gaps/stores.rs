@@ -423,7 +423,7 @@ async fn first_start_beside_an_older_slot_opens_no_gap() {
         let name = &fixture.database.name;
         for sql in [
             format!("DROP PUBLICATION {name}"),
-            format!("SELECT pg_create_logical_replication_slot('{name}_older', 'pgoutput', true)"),
+            format!("SELECT pg_create_logical_replication_slot('{name}_older', 'pgoutput')"),
             format!("CREATE PUBLICATION {name} FOR TABLE outbox WITH (publish = 'insert')"),
         ] {
             fixture.database.execute(&sql).await;
