@@ -334,6 +334,8 @@ async fn assert_gap_opens_after_a_denial(lose: impl AsyncFnOnce(&Fixture, Outbox
     let fixture = Fixture::with_topic(Services::shared().with_kafka(&kafka)).await;
     let name = state_topic(&fixture.database);
     lose(&fixture, fixture.setup.start().await).await;
+    // Tests shorten the audit's wait for the statistics, but not the server's delay.
+    fixture.wait_for_counter("n_tup_del", 1).await;
 
     allow(&kafka, "User:connect", "All", &name);
     eventually("the denial has taken effect", async || {
