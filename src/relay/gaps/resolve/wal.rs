@@ -1,7 +1,8 @@
 //! The gaps of PostgreSQL's WAL.
 //!
 //! - `audit` selects a gap's rows by their transactions.
-//! - `retention` decides whether they can all still be there.
+//! - `retention` decides whether they can all still be there, and `statistics` whether the server
+//!   can tell yet.
 //! - `sample` selects those that fit the limits of an automatic audit.
 //! - `forecast` and `older_rows` report what a start will miss.
 
@@ -10,6 +11,7 @@ mod forecast;
 mod older_rows;
 mod retention;
 mod sample;
+mod statistics;
 
 pub(crate) use forecast::{ExpectedGap, GapForecast};
 pub(crate) use older_rows::check_older_rows;

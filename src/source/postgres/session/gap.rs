@@ -77,6 +77,29 @@ END",
             .await?;
         Ok(rows.first().map(|row| row.get(0)))
     }
+
+    /// Returns the server process and virtual ID of each open transaction whose role may delete from
+    /// one of these tables. Tables that have had no deletion, and replication sessions, are left out.
+    pub(crate) async fn transactions_of_deleters(
+        &self,
+        tables: &[RelationId],
+    ) -> Result<Vec<(i32, String)>, SourceError> {
+        let sql = format!(
+            "{PARTITIONS}
+             SELECT pid, l.virtualxid
+             FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_stat_activity a USING (pid)
+             WHERE l.virtualxid = l.virtualtransaction AND a.datname = pg_catalog.current_database()
+               AND pid <> pg_catalog.pg_backend_pid()
+               AND pid NOT IN (SELECT pid FROM pg_catalog.pg_stat_replication)
+               AND EXISTS (SELECT FROM partitions
+                           WHERE pg_catalog.pg_stat_get_tuples_deleted(rel) > 0
+                             AND pg_catalog.has_table_privilege(a.usesysid, outbox, 'DELETE'))"
+        );
+        let rows = self
+            .query("looking for unreported deletions", &sql, &[&oids(tables)])
+            .await?;
+        Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
+    }
 }
 
 pub(super) fn oids(tables: &[RelationId]) -> Vec<u32> {

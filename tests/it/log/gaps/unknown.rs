@@ -1,7 +1,7 @@
 //! A gap whose events cannot be proven stays open, and nothing is sent on a guess.
 
 use super::fixture::{Fixture, Role, insert, keys, pause};
-use crate::support::database::OUTBOX_DDL;
+use crate::support::database::{OUTBOX_DDL, execute};
 use crate::support::missing_events::{wait_for_open_gap, wait_until_gaps_close};
 use crate::support::services::Services;
 
@@ -80,4 +80,33 @@ async fn old_rows_updated_during_gap_are_not_sent() {
     );
     assert_eq!(fixture.send(&gap, 1), keys("lost", 4));
     assert_eq!(wait_for_open_gap(&outboxd, "unknown").await.id, gap.id);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn open_transaction_hides_no_earlier_deletion() {
+    let fixture = Fixture::new().await;
+    let delete = "DELETE FROM outbox WHERE aggregate_id LIKE 'deleted-%'";
+    let write = format!("{}; {delete}", insert("deleted", 1));
+    fixture.run_in_new_session(&write).await;
+    fixture.wait_for_counter("n_tup_del", 1).await;
+
+    let mut outboxd = fixture.start_with_checkpoint().await;
+    fixture.deliver("older").await;
+    pause(&mut outboxd).await;
+
+    // The session is never idle between these transactions, so it reports neither.
+    let alter = format!("ALTER PUBLICATION {}", fixture.database.name);
+    let sql = format!(
+        "BEGIN; {alter} DROP TABLE outbox; {write}; {alter} ADD TABLE outbox; COMMIT; BEGIN"
+    );
+    let session = fixture.database.open_session().await;
+    execute(&session, &sql).await;
+    outboxd.send_control("resume").await;
+
+    let gap = wait_for_open_gap(&outboxd, "unknown").await;
+    gap.run_command().assert_exit(1, &["its open transaction"]);
+
+    drop(session);
+    fixture.wait_for_counter("n_tup_del", 2).await;
+    gap.run_command().assert_exit(1, &["have been deleted"]);
 }

@@ -6,6 +6,7 @@ use tokio::time::{sleep, timeout};
 
 use super::retention::{Changes, find_doubt};
 use super::sample::restrict_to_limits;
+use super::statistics::{STATISTICS_DELAY, find_delay};
 use crate::config::PostgresSettings;
 use crate::model::{ErrorChain, Lsn, RelationId, Xid, scale_interval};
 use crate::relay::audit::{Assumptions, AuditLimits, MissingEvent, exclude_skipped, id_column};
@@ -21,8 +22,6 @@ use crate::source::postgres::{
     Database, OrderFacts, OutboxFacts, RowCondition, StoredRow, not_written_by, written_before,
 };
 
-/// The time that an idle session takes to report its statistics (`PGSTAT_IDLE_INTERVAL`).
-const STATISTICS_DELAY: Duration = Duration::from_secs(11);
 /// The time for which a command waits for an audit that the user has not asked for.
 pub(super) const BRIEF_AUDIT_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -65,6 +64,10 @@ impl GapAudit {
         if gap.has_only_new_tables {
             outboxes.retain(|outbox| gap.covers(&outbox.table.name));
         }
+        let delay = match gap.scope {
+            Some(_) => None,
+            None => find_delay(&database, &ids(&outboxes)).await?,
+        };
         let now = database.observe(source, &ids(&outboxes)).await?;
         let has_all_rows = gap.has_only_new_tables && gap.since.xid.is_none();
         // Transaction ids mean nothing in another cluster.
@@ -133,14 +136,14 @@ impl GapAudit {
 
         let assumptions = assume(config, &gap, &skipped, may_be_older, stream);
         let mut result = Self {
-            doubt,
+            doubt: doubt.or_else(|| delay.clone()),
             scope: gap.scope.clone(),
             omitted_rows,
             ..Self::compare(&events, rows, &assumptions, on_missing).await?
         };
         match (&gap.scope, range) {
-            // A scope would hide the other rows from later audits.
-            _ if omitted_rows.is_some() => {}
+            // A scope would hide the other rows, or the complete statistics, from later audits.
+            _ if omitted_rows.is_some() || delay.is_some() => {}
             (Some(scope), _) if result.audit.row_count < scope.rows => {
                 let reason =
                     "some of its rows have been deleted or updated since it was first audited";

@@ -1,0 +1,42 @@
+//! Decides whether the server's statistics include the deletions that have been committed.
+//!
+//! A session reports its counts only between transactions, and at most once a second. A long
+//! transaction can therefore hide what the same session committed just before it.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::model::{RelationId, scale_interval};
+use crate::source::postgres::{Database, SourceError};
+
+/// The time that an idle session takes to report its statistics (`PGSTAT_IDLE_INTERVAL`).
+pub(super) const STATISTICS_DELAY: Duration = Duration::from_secs(11);
+
+/// How often, and how many times, an open transaction is looked for again.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const MAX_POLLS: u32 = 10;
+
+/// Waits briefly for the open transactions that may hide deletions from these tables. Returns a
+/// reason if one of them does not end.
+pub(super) async fn find_delay(
+    database: &Database,
+    tables: &[RelationId],
+) -> Result<Option<String>, SourceError> {
+    let mut open = database.transactions_of_deleters(tables).await?;
+    for _ in 0..MAX_POLLS {
+        if open.is_empty() {
+            break;
+        }
+        sleep(scale_interval(POLL_INTERVAL)).await;
+        let current = database.transactions_of_deleters(tables).await?;
+        open.retain(|transaction| current.contains(transaction));
+    }
+
+    Ok(open.first().map(|(process, _)| {
+        format!(
+            "server process {process} may have deleted rows, which the statistics show only after its \
+             open transaction ends"
+        )
+    }))
+}
