@@ -20,7 +20,7 @@ struct Logged {
 
 impl Logged {
     async fn with_partitioned_outbox(partitions: usize, is_via_root: bool) -> Self {
-        let postgres = DedicatedPostgres::start_with(&["log_statement=all"]);
+        let postgres = DedicatedPostgres::start_with(&["log_min_duration_statement=0"]);
         let database = TestDatabase::empty(Services::shared().with_postgres(&postgres)).await;
 
         let mut sql = format!(
@@ -37,8 +37,16 @@ impl Logged {
         Self { database, postgres }
     }
 
+    /// Returns the server's log without the entries for parsing and binding, which repeat a statement.
+    fn statements(&self) -> String {
+        let log = self.postgres.log();
+        let is_run =
+            |entry: &&str| entry.starts_with("execute ") || entry.starts_with("statement: ");
+        log.split(" ms  ").filter(is_run).collect()
+    }
+
     fn count(&self, statement: &str) -> usize {
-        self.postgres.log().matches(statement).count()
+        self.statements().matches(statement).count()
     }
 
     /// Waits until a whole check has run.
@@ -60,11 +68,11 @@ impl Logged {
     }
 
     async fn assert_ignored(&self, change: &str) {
-        let start = self.postgres.log().len();
+        let start = self.statements().len();
         self.database.execute(change).await;
         self.wait_for_check().await;
 
-        let log = self.postgres.log().split_off(start);
+        let log = self.statements().split_off(start);
         assert!(!log.contains(LISTING), "{log}");
 
         let runs = log.split("execute ").filter(|run| run.contains(CHECK));
@@ -152,7 +160,7 @@ async fn partition_is_looked_up_alone_and_only_for_its_own_rows() {
         }
         logged.database.wait_until_confirmed().await;
 
-        let log = logged.postgres.log();
+        let log = logged.statements();
         let lookups = log.split("SELECT slot.horizon").skip(1);
         let tables =
             lookups.filter_map(|rest| Some(rest.split_once("$1 = '{")?.1.split_once('}')?.0));
