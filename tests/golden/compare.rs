@@ -129,9 +129,14 @@ pub fn difference(expected: &Expected, actual: &Actual) -> Option<String> {
             record.map_or_else(Vec::new, |record| format_record(expected, recorded, record));
         for line_index in 0..recorded_lines.len().max(record_lines.len()) {
             let (recorded, record) = (recorded_lines.get(line_index), record_lines.get(line_index));
-            if recorded != record {
-                lines.extend(recorded.map(|line| format!("- {index}: {line}")));
-                lines.extend(record.map(|line| format!("+ {index}: {line}")));
+            if let Some((recorded, record)) = recorded.zip(record) {
+                if recorded != record {
+                    lines.push(format!("- {index}: {}", shorten(recorded, record)));
+                    lines.push(format!("+ {index}: {}", shorten(record, recorded)));
+                }
+            } else {
+                lines.extend(recorded.map(|line| format!("- {index}: {line:.400}")));
+                lines.extend(record.map(|line| format!("+ {index}: {line:.400}")));
             }
         }
     }
@@ -144,6 +149,19 @@ pub fn difference(expected: &Expected, actual: &Actual) -> Option<String> {
         lines.push(format!("log: {tail}"));
     }
     Some(lines.join("\n"))
+}
+
+/// Returns the part of a long line around its first difference from `other`.
+fn shorten(line: &str, other: &str) -> String {
+    const CONTEXT: usize = 100;
+    let pairs = line.chars().zip(other.chars());
+    let equal = pairs.take_while(|(left, right)| left == right).count();
+    if equal < 2 * CONTEXT {
+        return format!("{line:.600}");
+    }
+
+    let rest: String = line.chars().skip(equal - CONTEXT).collect();
+    format!("{line:.20} ... {rest:.400}")
 }
 
 fn record_topic(record: &Value) -> String {

@@ -4,9 +4,11 @@
 
 pub mod avro;
 pub mod case;
+mod changes;
 #[path = "../../golden/compare.rs"]
 pub mod compare;
 mod defaults;
+mod varying;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -71,7 +73,7 @@ async fn assert_matches_recordings(is_included: impl Fn(&str) -> bool) {
     names.retain(|name| Case::load(name).is_supported_by_server());
     assert!(
         !names.is_empty()
-            || ["avro", "mysql"]
+            || ["avro", "changes", "mysql"]
                 .iter()
                 .any(|dir| !selected_cases(dir).is_empty()),
         "no recording has the requested name"

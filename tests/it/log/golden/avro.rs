@@ -46,14 +46,7 @@ async fn replay(name: &str) -> Option<String> {
     let database = TestDatabase::empty(Services::shared()).await;
     let prefix = format!("{}.", database.name);
     let mut setup = case.setup(&database, &prefix);
-    let url = format!("http://{}", registry.address());
-    for value in setup.connector.values_mut() {
-        *value = value
-            .as_str()
-            .unwrap()
-            .replace(RECORDED_REGISTRY, &url)
-            .into();
-    }
+    use_shared_registry(&mut setup);
     for (subject, versions) in recording["subjects_before"]
         .as_object()
         .into_iter()
@@ -66,6 +59,18 @@ async fn replay(name: &str) -> Option<String> {
 
     let actual = case.run_with(&setup, &database, &prefix).await;
     find_difference(recording, actual, &prefix).await
+}
+
+/// Replaces the recorded address of the registry.
+pub(super) fn use_shared_registry(setup: &mut Setup) {
+    let url = format!("http://{}", SchemaRegistry::shared().address());
+    for value in setup.connector.values_mut() {
+        *value = value
+            .as_str()
+            .unwrap()
+            .replace(RECORDED_REGISTRY, &url)
+            .into();
+    }
 }
 
 /// Returns how the records, their schemas and the subjects with `prefix` differ from a recording.

@@ -167,6 +167,16 @@ impl Case {
     }
 
     pub(super) fn setup(&self, database: &TestDatabase, prefix: &str) -> Setup {
+        let replacement = self.recording["connector"][REPLACEMENT].as_str();
+        let replacement = replacement.unwrap_or("outbox.event.${routedByValue}");
+
+        let mut setup = self.recorded_setup(database);
+        setup.set(REPLACEMENT, &format!("{prefix}{replacement}"));
+        setup
+    }
+
+    /// Returns the recorded configuration for `database`, with its topics unchanged.
+    pub(super) fn recorded_setup(&self, database: &TestDatabase) -> Setup {
         let mut setup = Setup::minimal(database);
         setup.worker = Some(WORKER.to_owned());
         // Handshakes would be a large part of a case, and the other tests use TLS.
@@ -183,9 +193,6 @@ impl Case {
                 _ => setup.set(key, value),
             }
         }
-        let replacement = connector.get(REPLACEMENT).and_then(Value::as_str);
-        let replacement = replacement.unwrap_or("outbox.event.${routedByValue}");
-        setup.set(REPLACEMENT, &format!("{prefix}{replacement}"));
         setup
     }
 
