@@ -20,6 +20,7 @@ mod columns;
 mod computed;
 mod envelope;
 mod event;
+mod event_row;
 mod headers;
 mod large_objects;
 mod message;
@@ -56,15 +57,16 @@ use tables::{StreamTable, StreamTables};
 use transform::TransformResult;
 
 pub(crate) use event::Event;
+pub(crate) use event_row::{ChangePart, EventRow, Operation, ReplicationOrigin};
 pub(crate) use large_objects::LargeObjectColumn;
 pub(crate) use message::EventMessage;
 pub(crate) use payload::write_part;
-pub(crate) use position::Position;
+pub(crate) use position::{Position, SnapshotMarker};
 pub(crate) use problem::TranslationFailure;
 pub use problem::{
     EventProblem, MessageProblem, RecordError, TableError, TableProblem, TranslateError,
 };
-pub(crate) use record::{EventRow, TranslatedRecord};
+pub(crate) use record::TranslatedRecord;
 pub(crate) use selected::HeaderEquivalence;
 
 // Aliases for names from earlier releases.

@@ -37,9 +37,8 @@ pub(crate) fn event_from_row(
     relation: RelationId,
     row: &StoredRow,
 ) -> Result<Event<'_>, InvalidRow> {
-    Ok(Event::Row(EventRow {
-        relation,
-        row: row.to_row()?,
-        old_key_row: row.old_key()?.map(Box::new),
+    Ok(Event::Row(match row.old_key()? {
+        None => EventRow::inserted(relation, row.to_row()?),
+        old_key => EventRow::updated(relation, old_key, row.to_row()?),
     }))
 }

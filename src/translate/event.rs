@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use super::event_row::EventRow;
 use super::message::EventMessage;
 use super::outbox_table::OutboxTable;
 use super::problem::TranslateError;
-use super::record::EventRow;
 use super::{EventTranslator, StreamTable};
 use crate::convert::{BinaryMode, Kind, Schema, to_neutral_text};
 use crate::model::{KeySource, Outbox, RelationId, RowChecksum, TopicName, Value};

@@ -10,9 +10,49 @@ use crate::model::{Begin, Header, Lsn, Timestamp, Xid};
 pub(crate) struct Position {
     pub(crate) begin: Begin,
     pub(crate) sequence: u64,
+    /// The position of the row's own WAL record, or of its snapshot.
+    pub(crate) lsn: Lsn,
+    /// The end of the previous transaction on this connection.
+    pub(crate) previous_end: Option<Lsn>,
+    /// Present for a row of the initial snapshot.
+    pub(crate) snapshot: Option<SnapshotMarker>,
+}
+
+/// A row's place in the initial snapshot (Debezium's `SnapshotRecord`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SnapshotMarker {
+    First,
+    FirstInTable,
+    Within,
+    LastInTable,
+    Last,
+}
+
+impl SnapshotMarker {
+    /// Returns the value of `source.snapshot`.
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::First => "first",
+            Self::FirstInTable => "first_in_data_collection",
+            Self::Within => "true",
+            Self::LastInTable => "last_in_data_collection",
+            Self::Last => "last",
+        }
+    }
 }
 
 impl Position {
+    /// Returns the position before a transaction's first event.
+    pub(crate) const fn at_begin(begin: Begin) -> Self {
+        Self {
+            begin,
+            sequence: 0,
+            lsn: begin.final_lsn,
+            previous_end: None,
+            snapshot: None,
+        }
+    }
+
     /// Returns the transaction's commit LSN, as shown in messages.
     pub(crate) const fn commit_lsn(self) -> Lsn {
         self.begin.final_lsn
@@ -22,25 +62,22 @@ impl Position {
     /// LSN of the message's last byte is used, because another transaction's commit record can
     /// start at the end LSN.
     pub(crate) fn from_non_transactional_message(end: Lsn, sent_at: Timestamp) -> Self {
-        Self {
-            begin: Begin {
-                final_lsn: end.previous(),
-                commit_time: sent_at,
-                xid: Xid::NONE,
-            },
-            sequence: 0,
-        }
+        Self::at_begin(Begin {
+            final_lsn: end.previous(),
+            commit_time: sent_at,
+            xid: Xid::NONE,
+        })
     }
 
     /// Returns the position of a row in the snapshot that was taken at `lsn`.
     pub(crate) fn in_snapshot(lsn: Lsn, number: u64) -> Self {
         Self {
-            begin: Begin {
+            sequence: number,
+            ..Self::at_begin(Begin {
                 final_lsn: lsn,
                 commit_time: clock::wall_time().into(),
                 xid: Xid::NONE,
-            },
-            sequence: number,
+            })
         }
     }
 
@@ -51,14 +88,11 @@ impl Position {
 
     /// Like [`Self::outside_wal`], for an event that was written at a known time.
     pub(crate) const fn outside_wal_at(written: Timestamp) -> Self {
-        Self {
-            begin: Begin {
-                final_lsn: Lsn::ZERO,
-                commit_time: written,
-                xid: Xid::NONE,
-            },
-            sequence: 0,
-        }
+        Self::at_begin(Begin {
+            final_lsn: Lsn::ZERO,
+            commit_time: written,
+            xid: Xid::NONE,
+        })
     }
 
     /// Returns whether the event belongs to a transaction.
@@ -114,12 +148,12 @@ mod tests {
     #[test]
     fn headers_reflect_the_most_recent_position() {
         let position = |lsn, sequence| Position {
-            begin: Begin {
+            sequence,
+            ..Position::at_begin(Begin {
                 final_lsn: Lsn::new(lsn),
                 commit_time: Timestamp(-946_684_800_000_000 + 7),
                 xid: Xid(1),
-            },
-            sequence,
+            })
         };
         let mut headers = PositionHeaders::default();
         headers.set(position(0x1_0000_0000_1234, 12_345));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use super::event_row::EventRow;
 use super::headers::HeaderList;
 use super::large_objects::warn_about_number;
 use super::outbox_table::OutboxTable;
@@ -12,19 +13,8 @@ use super::problem::{EventProblem, TranslationFailure};
 use super::selected::column_text;
 use super::transform::{OLD_KEY_HEADER, TransformResult};
 use crate::convert::{Converter, Piece};
-use crate::model::{
-    Properties, Record, RelationId, Row, RowDefect, SchemaMetadata, TopicName, Value, bytea,
-};
+use crate::model::{Properties, Record, Row, RowDefect, SchemaMetadata, TopicName, Value, bytea};
 use crate::router::{EventTrace, Plan, Routed, Router, SelectorError};
-
-/// A row that represents an event if its table is an outbox.
-pub(crate) struct EventRow<'a> {
-    pub(crate) relation: RelationId,
-    pub(crate) row: Row<'a>,
-    /// The row's previous primary key. A primary key change also produces an event
-    /// (`RelationalChangeRecordEmitter`).
-    pub(crate) old_key_row: Option<Box<Row<'a>>>,
-}
 
 /// A record whose parts are borrowed from the row and from the translator.
 pub(crate) struct TranslatedRecord<'a> {
@@ -96,7 +86,7 @@ impl RowEncoder<'_> {
             warn_about_number(&column);
         }
 
-        let old_key_row = event.old_key_row.as_deref();
+        let old_key_row = event.old_row.as_deref();
         match &table.computed {
             None => self.encode_row(table, &event.row, old_key_row, document),
             Some(computed) => {

@@ -101,16 +101,15 @@ fn translator(config: TranslatorConfig<'_>) -> EventTranslator {
 
 fn row(content: Option<&str>) -> Event<'_> {
     let content = content.map_or(Value::Null, |text| Value::Text(text.as_bytes()));
-    Event::Row(EventRow {
-        relation: RelationId(1),
-        row: Row::new([
+    Event::Row(EventRow::inserted(
+        RelationId(1),
+        Row::new([
             Value::Text(b"7"),
             Value::Text(b"paid "),
             content,
             Value::Null,
         ]),
-        old_key_row: None,
-    })
+    ))
 }
 
 /// Returns the record as `topic|key|value|headers`, or the selector's error.

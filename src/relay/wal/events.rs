@@ -11,18 +11,14 @@ const UNAVAILABLE_VALUE: &[u8] = b"__debezium_unavailable_value";
 /// event; publications that outboxd creates do not even publish them.
 pub(crate) fn event_from_message(message: Message<'_>) -> Option<Event<'_>> {
     match message {
-        Message::Insert { relation, row } => Some(Event::Row(EventRow {
-            relation,
-            row,
-            old_key_row: None,
-        })),
+        Message::Insert { relation, row } => Some(Event::Row(EventRow::inserted(relation, row))),
         // An update that changes the key is a new event, as if the old row had been deleted.
         Message::Update { relation, old, new } => match old.map(|old| *old) {
-            Some(OldRow::Key(before)) => Some(Event::Row(EventRow {
+            Some(OldRow::Key(before)) => Some(Event::Row(EventRow::updated(
                 relation,
-                row: new.with_placeholder(UNAVAILABLE_VALUE),
-                old_key_row: Some(Box::new(before)),
-            })),
+                Some(before),
+                new.with_placeholder(UNAVAILABLE_VALUE),
+            ))),
             Some(OldRow::Full(_)) | None => None,
         },
         Message::Logical(message) => Some(Event::Message(EventMessage {

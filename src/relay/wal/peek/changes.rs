@@ -28,7 +28,7 @@ impl StreamDecoder<'_> {
         catalog: &impl Catalog,
     ) -> Result<Option<PendingEvent>, Failure> {
         match pgoutput::decode(data.data).map_err(SourceError::from)? {
-            Message::Begin(begin) => self.transaction = Some(Position { begin, sequence: 0 }),
+            Message::Begin(begin) => self.transaction = Some(Position::at_begin(begin)),
             Message::Commit(_) => self.transaction = None,
             Message::Relation { relation, .. } => self.unapplied.insert(relation),
             Message::Type { oid, schema, name } => self.translator.register_type(oid, schema, name),

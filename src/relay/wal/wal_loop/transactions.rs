@@ -92,7 +92,7 @@ impl<'c> TransactionTracker<'c> {
         content: &[u8],
         delivery: &mut Delivery,
     ) -> Result<(), Failure> {
-        self.position = Some(Position { begin, sequence: 0 });
+        self.position = Some(Position::at_begin(begin));
 
         if let Some(journal) = delivery.journal::<WalJournal>() {
             journal.begin(begin, content);
