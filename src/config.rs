@@ -16,6 +16,7 @@
 mod amqp_url;
 mod check;
 mod connector;
+mod debezium_version;
 mod dialect;
 mod entry;
 mod environment;

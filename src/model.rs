@@ -8,11 +8,13 @@ pub(crate) mod binary_uuid;
 mod blocker;
 pub(crate) mod bytea;
 mod capture;
+mod change_options;
 mod class;
 mod client_statistics;
 mod column_type;
 mod common_names;
 mod computed;
+mod debezium_version;
 mod document;
 mod error_chain;
 pub(crate) mod finding;
@@ -22,6 +24,7 @@ mod inline_text;
 mod java_pattern;
 pub(crate) mod java_properties;
 mod json_path;
+mod key_columns;
 mod key_source;
 mod lateness;
 mod log_ends;
@@ -72,11 +75,13 @@ pub(crate) use backoff::ExponentialBackoff;
 pub(crate) use baggage::{BAGGAGE_HEADER, normalise_baggage};
 pub(crate) use blocker::Blocker;
 pub use capture::CaptureView;
+pub(crate) use change_options::{ChangeOptions, Operations};
 pub use class::ErrorClass;
 pub use client_statistics::{BrokerStatistics, ClientStatistics};
 pub use column_type::ColumnType;
 pub use common_names::find_common_name;
 pub(crate) use computed::{Computation, ComputedValue, Formula, LetterCase, Term};
+pub(crate) use debezium_version::DebeziumVersion;
 pub(crate) use document::{
     Clock, DocumentCondition, DocumentOptions, DocumentStates, Operand, PropertyAssignment,
     PropertyPath,
@@ -92,6 +97,7 @@ pub use java_pattern::{
 };
 pub use json_path::JsonPath;
 pub(crate) use json_path::{JsonError, JsonValue};
+pub(crate) use key_columns::KeyColumns;
 pub use key_source::KeySource;
 pub(crate) use lateness::{BacklogSample, BacklogTrend, OldestEvent, is_late};
 pub(crate) use log_ends::LogEnds;
@@ -126,7 +132,7 @@ pub(crate) use source_kind::{ConnectorClass, DatabaseKind, SourceKind};
 pub(crate) use sql_fragment::{Assignment, Predicate, ValueKind};
 pub(crate) use table::{
     CarriedSettings, MappingOptions, SourceTopics, StateOptions, TypeName, TypeNames, TypeVariant,
-    UserType, WorkTable,
+    UnroutedTables, UserType, WorkTable,
 };
 pub use table::{
     ColumnFacts, Disposition, DispositionResolver, IgnoreReason, TableFacts, TableFilter,

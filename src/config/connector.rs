@@ -8,7 +8,9 @@ use std::time::Duration;
 use super::{
     ContextHeaders, DeliveryOptions, Heartbeat, Http, Log, OffsetStore, OnFatal, PoisonPolicy,
 };
-use crate::model::{AvroConverter, AvroConverters, GapAuditOptions, SubmittedConfig};
+use crate::model::{
+    AvroConverter, AvroConverters, ChangeOptions, GapAuditOptions, SubmittedConfig,
+};
 use crate::sink::{SinkDriver, TransactionOptions};
 use crate::spelling::Spelling;
 use crate::{convert, router};
@@ -24,6 +26,8 @@ pub(crate) struct Settings {
     pub(crate) worker: Option<PathBuf>,
     /// The event router's settings.
     pub(crate) router: router::RouterSettings,
+    /// The settings for the records of changes that no event router handles.
+    pub(crate) changes: Arc<ChangeOptions>,
     /// The settings of the automatic audits of a log's gaps.
     pub(crate) gap_audit: GapAuditOptions,
     /// The transforms applied before and after the router.

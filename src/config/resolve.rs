@@ -171,6 +171,7 @@ pub(super) fn resolve(
         file: file.to_owned(),
         worker: worker.map(Path::to_owned),
         router,
+        changes: Arc::default(),
         transforms: chain,
         expansion: expansion?,
         decoding: decoding.unwrap_or_default(),

@@ -5,6 +5,7 @@ mod filter;
 mod mapping;
 mod selection;
 mod source_topics;
+mod unrouted;
 mod work_table;
 
 pub use facts::{ColumnFacts, TableFacts};
@@ -13,4 +14,5 @@ pub use filter::{TableFilter, TableFilterError, UnmatchedEntry};
 pub(crate) use mapping::{CarriedSettings, MappingOptions, StateOptions};
 pub use selection::{Disposition, DispositionResolver, IgnoreReason, TableKind, TableSelection};
 pub(crate) use source_topics::SourceTopics;
+pub(crate) use unrouted::UnroutedTables;
 pub(crate) use work_table::WorkTable;

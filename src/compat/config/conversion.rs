@@ -17,6 +17,7 @@ pub(super) fn to_released(connector: Connector) -> Result<AnyConfig, ConfigError
             let carried = Arc::make_mut(&mut it.source.tables.carried);
             carried.snapshot_filter = it.capture.snapshot_filter;
             carried.gap_audit = it.common.gap_audit;
+            carried.changes = Arc::clone(&it.common.changes);
             AnyConfig::Postgres(Config {
                 source: it.source.into(),
                 polling: it.polling,
@@ -91,6 +92,7 @@ impl From<&Common> for Settings {
             file: common.file,
             worker: common.worker,
             router: common.router.into(),
+            changes: Arc::default(),
             avro: common.transforms.carried_avro.clone(),
             transforms: common.transforms,
             expansion: common.expansion,
@@ -132,6 +134,7 @@ impl From<&Config> for PostgresSettings {
                 snapshot_filter: config.source.tables.carried.snapshot_filter.clone(),
             },
             common: Settings {
+                changes: Arc::clone(&config.source.tables.carried.changes),
                 gap_audit: config.source.tables.carried.gap_audit,
                 ..(&config.common).into()
             },

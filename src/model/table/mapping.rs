@@ -1,7 +1,10 @@
 //! The configured mapping of polled tables.
 
+use std::sync::Arc;
+
 use crate::model::{
-    Assignment, Computation, DocumentOptions, GapAuditOptions, Predicate, TableName, ZoneSetting,
+    Assignment, ChangeOptions, Computation, DocumentOptions, GapAuditOptions, Predicate, TableName,
+    ZoneSetting,
 };
 
 /// The options that describe a table's rows. What is not set is detected.
@@ -34,6 +37,7 @@ pub(crate) struct CarriedSettings {
     pub(crate) mapping: MappingOptions,
     pub(crate) snapshot_filter: Option<Predicate>,
     pub(crate) gap_audit: GapAuditOptions,
+    pub(crate) changes: Arc<ChangeOptions>,
 }
 
 /// The states of a row and the transitions between them, as SQL. Each field is the option of the

@@ -6,14 +6,15 @@ use std::sync::{Arc, LazyLock};
 use fancy_regex::Regex;
 
 use crate::model::{
-    CarriedSettings, MatchError, PatternList, SourceTopics, TableFilter, TableName, UnmatchedEntry,
-    WorkTable,
+    CarriedSettings, MatchError, Operations, PatternList, SourceTopics, TableFilter, TableName,
+    UnmatchedEntry, UnroutedTables, WorkTable,
 };
 
 /// The rules that determine which tables are outboxes.
 ///
 /// Debezium captures every table that the lists match and lets the transforms handle its changes.
-/// outboxd relays only outbox events.
+/// outboxd relays outbox events and, from PostgreSQL's WAL, the changes of listed tables that no event
+/// router handles. Both kinds of table count as outboxes.
 #[derive(Debug, Clone)]
 pub struct TableSelection {
     lists: TableFilter,
@@ -23,6 +24,8 @@ pub struct TableSelection {
     /// is assumed to be an outbox.
     columns: Vec<String>,
     disposition: DispositionResolver,
+    /// `None` if no table can be sent without the event router.
+    unrouted: Option<UnroutedTables>,
     /// Tables that `heartbeat.action.query` writes to.
     heartbeat_tables: Vec<TableRef>,
     /// The signal table (`signal.data.collection`).
@@ -44,7 +47,7 @@ pub enum TableKind {
     Foreign,
     /// A captured table that can be ignored without losing data.
     PassedOver(IgnoreReason),
-    /// A table that bypasses the router, so Debezium sends its changes unmodified.
+    /// A table that bypasses the router, and whose changes outboxd cannot send as Debezium does.
     SentAsItIs,
     /// A listed table that the router treats as an outbox but whose rows it cannot read.
     Unreadable,
@@ -120,6 +123,7 @@ impl TableSelection {
             ignored: PatternList::default(),
             columns: Vec::new(),
             disposition: DispositionResolver::new(|_| Ok(Disposition::Routed)),
+            unrouted: None,
             heartbeat_tables: Vec::new(),
             signal_table: None,
             carried: Arc::default(),
@@ -195,6 +199,54 @@ impl TableSelection {
         }
     }
 
+    /// Sends the tables that bypass the event router as change events.
+    pub(crate) fn with_unrouted(self, unrouted: UnroutedTables) -> Self {
+        Self {
+            unrouted: Some(unrouted),
+            ..self
+        }
+    }
+
+    pub(crate) const fn unrouted(&self) -> Option<&UnroutedTables> {
+        self.unrouted.as_ref()
+    }
+
+    /// Returns whether the event router, or outboxd's own mapping, builds the records of any table.
+    pub(crate) fn has_router(&self) -> bool {
+        self.unrouted().is_none_or(|rules| rules.is_beside_router)
+    }
+
+    /// Returns whether any table can be sent as change events. A pattern need not match such a table.
+    pub(crate) fn has_unrouted(&self) -> bool {
+        let is_unrouted = |name: &TableName| self.is_unrouted(name);
+        self.unrouted.is_some()
+            && (!self.lists.is_plain() || self.lists.plain_names().iter().any(is_unrouted))
+    }
+
+    /// Returns whether an outbox with this name is sent as change events. Without a router, that
+    /// includes partitions and former names which the lists do not match.
+    pub(crate) fn is_unrouted(&self, table: &TableName) -> bool {
+        !self.has_router() || self.is_listed_unrouted(table)
+    }
+
+    fn is_listed_unrouted(&self, table: &TableName) -> bool {
+        // No other table is an outbox regardless of its columns.
+        self.unrouted.is_some() && self.classify(table, false) == Ok(TableKind::Outbox)
+    }
+
+    /// Returns the operations on an outbox that can produce a record.
+    pub(crate) fn wanted_operations(&self, table: &TableName) -> Operations {
+        match self.unrouted().filter(|_| self.is_unrouted(table)) {
+            Some(rules) => (rules.operations)(table).unwrap_or(Operations::ALL),
+            None => Operations::INSERTS,
+        }
+    }
+
+    /// Returns the option that keeps a table which bypasses the router from being sent.
+    pub(crate) fn unsupported_option(&self, table: &TableName) -> Option<String> {
+        (self.unrouted()?.operations)(table).err()
+    }
+
     /// Returns whether a table has enough of the outbox columns to be considered an outbox.
     pub fn resembles_outbox(&self, has_column: impl Fn(&str) -> bool) -> bool {
         let matching_columns = self.columns.iter().filter(|column| has_column(column));
@@ -233,13 +285,22 @@ impl TableSelection {
             return Ok(TableKind::PassedOver(IgnoreReason::AsSaid));
         }
         let disposition = (self.disposition.0)(table)?;
-        let ignore_reason = match resembles_outbox {
-            true => None,
-            false => self.debezium_ignore_reason(table, disposition),
+        let ignore_reason = if resembles_outbox || !self.has_router() {
+            None
+        } else {
+            self.debezium_ignore_reason(table, disposition)
+        };
+
+        // If a table with the router's columns bypasses it, the predicate is probably wrong.
+        let sends_changes = |rules: &UnroutedTables| {
+            !(rules.is_beside_router && resembles_outbox) && (rules.operations)(table).is_ok()
         };
         Ok(match (disposition, ignore_reason) {
             (Disposition::Dropped, _) => TableKind::PassedOver(IgnoreReason::Dropped),
             (_, Some(ignore_reason)) => TableKind::PassedOver(ignore_reason),
+            (Disposition::AsTheyAre, None) if self.unrouted().is_some_and(sends_changes) => {
+                TableKind::Outbox
+            }
             (Disposition::AsTheyAre, None) => TableKind::SentAsItIs,
             (Disposition::Routed, None) if resembles_outbox => TableKind::Outbox,
             (Disposition::Routed, None) if self.lists.has_include_list() => TableKind::Unreadable,
@@ -304,7 +365,7 @@ impl TableSelection {
     /// # Errors
     /// See [`kind`](Self::kind).
     pub fn includes(&self, table: &TableName) -> Result<bool, MatchError> {
-        Ok(self.classify(table, true)? == TableKind::Outbox)
+        Ok(self.classify(table, true)? == TableKind::Outbox || self.is_listed_unrouted(table))
     }
 
     /// Returns the tables named literally in `table.include.list`, each classified by name

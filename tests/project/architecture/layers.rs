@@ -124,7 +124,7 @@ const SOURCE_REEXPORTS: [&str; 6] = [
 ];
 
 /// The layers of `config`, highest first. A submodule may use only lower layers.
-const CONFIG_LAYERS: [&[&str]; 17] = [
+const CONFIG_LAYERS: [&[&str]; 18] = [
     // Commands
     &["worker"],
     &["explain", "load_all"],
@@ -133,6 +133,7 @@ const CONFIG_LAYERS: [&[&str]; 17] = [
     &["resolve"],
     &["check", "identity"],
     &["transforms", "memory", "reload", "source"],
+    &["debezium_version"],
     &["reader", "connector"],
     &["settings"],
     // Layering
