@@ -8,7 +8,7 @@
 //! - `lifecycle` runs one instance through its sessions and producers.
 //! - `poll_loop` reads, sends and marks rows during one session.
 //! - `table` holds the state of one table, and `backoff` schedules its reads.
-//! - `pace` spaces reads and all other repeated queries by their cost.
+//! - `pace` spaces reads, counts and the searches for stranded and expired rows by their cost.
 //! - `unmarked` tracks the rows between their read and their mark, and `marking` writes the marks.
 //!
 //! Rows that cannot proceed:

@@ -59,17 +59,19 @@ impl QueryError for DatabaseError {
 }
 
 /// The result of a query that only gives advice.
-pub(crate) trait Advisory<T, E> {
+pub(crate) trait Advisory<T, E>: Sized {
     /// Returns the answer. After a refusal, adds an [unknown finding](QueryError::to_unknown) and
     /// returns `None`. Any other error remains, so that the caller reconnects.
     fn or_unknown(self, subject: impl Display, findings: &mut Vec<Finding>)
     -> Result<Option<T>, E>;
 
+    /// Like [`Self::or_unknown`], for a caller that has a safe substitute, and nothing to report.
+    fn unless_refused(self) -> Result<Option<T>, E> {
+        self.or_unknown("", &mut Vec::new())
+    }
+
     /// Like [`Self::or_unknown`], and logs the finding. It is for a query that is not repeated.
-    fn or_log(self, subject: impl Display) -> Result<Option<T>, E>
-    where
-        Self: Sized,
-    {
+    fn or_log(self, subject: impl Display) -> Result<Option<T>, E> {
         let mut unknown = Vec::new();
         let answer = self.or_unknown(subject, &mut unknown)?;
         for finding in unknown {

@@ -12,7 +12,7 @@ use super::pace::Pace;
 use crate::clock;
 use crate::model::{ErrorClass, scale_interval};
 use crate::source::DatabaseError;
-use crate::source::advisory::QueryError;
+use crate::source::advisory::{Advisory, QueryError};
 use crate::source::poll::interface::PollSession;
 use crate::source::poll::{RowId, StrandedRows, StrandedScan, TableMapping};
 
@@ -87,11 +87,10 @@ impl StrandedWatch {
         table: &TableMapping,
     ) -> Result<StrandedRows, DatabaseError> {
         let new_rows = std::mem::take(&mut self.new_rows);
-        match session.seek_stranded_rows(table).await {
-            Ok(Some(rows)) => return Ok(rows),
-            Err(error) if !error.is_refusal() => return Err(error),
-            // The pages report any refusal that is not peculiar to this statement.
-            _ => {}
+        // The pages report any refusal that is not peculiar to this statement.
+        let sought = session.seek_stranded_rows(table).await.unless_refused()?;
+        if let Some(rows) = sought.flatten() {
+            return Ok(rows);
         }
 
         let scale = (1 + new_rows / ROWS_PER_SCALE).min(StrandedScan::MAX_SCALE.into()) as u32;

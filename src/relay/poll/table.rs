@@ -41,7 +41,7 @@ use failures::Hold;
 
 /// The size from which a batch is a backlog, even if it is not full.
 pub(super) const MIN_BACKLOG_ROWS: usize = 100;
-/// The shortest interval between full rescans, which find rows that were fixed or committed very late.
+/// The interval between full rescans, which find rows that were fixed or committed very late.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest time for which rows that were never tried postpone all retries.
 const MAX_RETRY_POSTPONEMENT: Duration = Duration::from_secs(30);

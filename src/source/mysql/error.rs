@@ -289,9 +289,14 @@ impl MySqlError {
             _ => DatabaseErrorKind::Other,
         }
     }
+}
 
-    /// See [`DatabaseError::row_failure`].
-    pub(super) fn row_failure(&self) -> Option<RowFailure> {
+impl QueryError for MySqlError {
+    fn is_refusal(&self) -> bool {
+        matches!(self, Self::Server { .. }) && self.kind() == DatabaseErrorKind::Other
+    }
+
+    fn to_row_failure(&self) -> Option<RowFailure> {
         let Self::Server {
             code,
             message,
@@ -309,20 +314,10 @@ impl MySqlError {
     }
 }
 
-impl QueryError for MySqlError {
-    fn is_refusal(&self) -> bool {
-        matches!(self, Self::Server { .. }) && self.kind() == DatabaseErrorKind::Other
-    }
-
-    fn to_row_failure(&self) -> Option<RowFailure> {
-        self.row_failure()
-    }
-}
-
 impl From<MySqlError> for DatabaseError {
     fn from(error: MySqlError) -> Self {
         let kind = error.kind();
-        let row_failure = error.row_failure();
+        let row_failure = error.to_row_failure();
         let is_refusal = error.is_refusal();
         let error = Self::new(error.class(), error).with_kind(kind);
         error.with_row_failure(row_failure).with_refusal(is_refusal)
@@ -525,7 +520,7 @@ mod tests {
             error.to_string(),
             "MySQL returned error 9999 while counting: Can't route '...' today"
         );
-        assert_eq!(error.row_failure(), None);
+        assert_eq!(error.to_row_failure(), None);
     }
 
     #[test]
@@ -538,7 +533,7 @@ mod tests {
             (30001, "HY000"),
         ] {
             let error = MySqlError::from_packet(code, state, "secret", "marking");
-            assert!(error.row_failure().is_some(), "{code}");
+            assert!(error.to_row_failure().is_some(), "{code}");
             assert!(!error.to_string().contains("secret"), "{code}");
         }
     }

@@ -31,7 +31,6 @@ use super::connection::Connection;
 use super::error::MySqlError;
 use super::options::MySqlOptions;
 use crate::model::{ErrorClass, RelationId};
-use crate::source::RowFailure;
 use crate::source::poll::{RowId, TableMapping};
 use crate::source::sql::{Dialect, RowChange, SqlDatabase, TextRow};
 use crate::source::table::Table;
@@ -149,10 +148,6 @@ impl SqlDatabase for Database {
 
     fn is_undefined_name(error: &MySqlError) -> bool {
         matches!(error.code(), Some(1054 | 1109 | 1146))
-    }
-
-    fn row_failure(error: &MySqlError) -> Option<RowFailure> {
-        error.row_failure()
     }
 
     fn unusable(message: String) -> MySqlError {

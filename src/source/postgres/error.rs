@@ -359,9 +359,19 @@ impl SourceError {
             _ => DatabaseErrorKind::Other,
         }
     }
+}
 
-    /// See [`DatabaseError::row_failure`].
-    pub(super) fn row_failure(&self) -> Option<RowFailure> {
+impl QueryError for SourceError {
+    fn is_refusal(&self) -> bool {
+        // Class 08 is connection exceptions, and the others end the session too.
+        let ends_session = |code: &str| {
+            code.starts_with("08") || code.starts_with("57P") || ["25P03", "25P04"].contains(&code)
+        };
+        matches!(self, Self::Server { code, .. } if !ends_session(code))
+            && self.kind() == DatabaseErrorKind::Other
+    }
+
+    fn to_row_failure(&self) -> Option<RowFailure> {
         let Self::Server {
             code,
             message,
@@ -388,25 +398,10 @@ impl SourceError {
     }
 }
 
-impl QueryError for SourceError {
-    fn is_refusal(&self) -> bool {
-        // Class 08 is connection exceptions, and the others end the session too.
-        let ends_session = |code: &str| {
-            code.starts_with("08") || code.starts_with("57P") || ["25P03", "25P04"].contains(&code)
-        };
-        matches!(self, Self::Server { code, .. } if !ends_session(code))
-            && self.kind() == DatabaseErrorKind::Other
-    }
-
-    fn to_row_failure(&self) -> Option<RowFailure> {
-        self.row_failure()
-    }
-}
-
 impl From<SourceError> for DatabaseError {
     fn from(error: SourceError) -> Self {
         let kind = error.kind();
-        let row_failure = error.row_failure();
+        let row_failure = error.to_row_failure();
         let is_refusal = error.is_refusal();
         let error = Self::new(error.class(), error).with_kind(kind);
         error.with_row_failure(row_failure).with_refusal(is_refusal)

@@ -21,7 +21,7 @@ use super::settings::TEXT_FORMAT;
 use super::{Backend, Database, HeartbeatServer, Password, RowReader, SourceError, SourceOptions};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{ConnectorIdentity, ErrorClass, MappingOptions, RelationId, TableName, advice};
-use crate::source::advisory::{Advisory, QueryError, advise};
+use crate::source::advisory::{Advisory, advise};
 use crate::source::poll::findings::{check_next_rows, still_pending, unmatched_entries};
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::{
@@ -195,12 +195,10 @@ impl PollSession for Session {
 
     async fn catalog_version(&self) -> Result<Option<String>> {
         self.keep_alive().await?;
-        let has_new_primary = match self.database.find_new_primary(&self.options).await {
-            // The inspection reports that.
-            Err(error) if error.is_refusal() => false,
-            primary => primary?.is_some(),
-        };
-        if has_new_primary {
+
+        // The inspection reports a refusal.
+        let primary = self.database.find_new_primary(&self.options).await;
+        if primary.unless_refused()?.flatten().is_some() {
             let message = "the server has become read-only, and its address leads to a new primary";
             return Err(SourceError::NotYet(message.to_owned()).into());
         }

@@ -1,9 +1,9 @@
 //! The statements that the shared queue code asks a database to run.
 
 use super::{Dialect, QueueSql};
+use crate::source::DatabaseError;
 use crate::source::advisory::QueryError;
 use crate::source::poll::{RowId, TableMapping};
-use crate::source::{DatabaseError, RowFailure};
 
 /// The values of a result row, as text.
 pub(in crate::source) type TextRow = Vec<Option<String>>;
@@ -73,9 +73,6 @@ pub(in crate::source) trait SqlDatabase: Sync {
 
     /// Returns whether a statement names a column or a table that does not exist.
     fn is_undefined_name(error: &Self::Error) -> bool;
-
-    /// See [`DatabaseError::row_failure`].
-    fn row_failure(error: &Self::Error) -> Option<RowFailure>;
 
     /// Creates an error that only a change of the table or the configuration can fix.
     fn unusable(message: String) -> Self::Error;

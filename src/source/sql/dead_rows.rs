@@ -4,6 +4,7 @@ use super::conditions::join;
 use super::{QueueSql, RowChange, SqlDatabase, TextRow};
 use crate::model::MappingOptions;
 use crate::source::RowFailure;
+use crate::source::advisory::QueryError;
 use crate::source::poll::{DeadRow, DeadSelection, TableMapping};
 
 /// Returns the first `limit` selected rows in delivery order.
@@ -29,7 +30,7 @@ pub(in crate::source) async fn list<D: SqlDatabase>(
     };
 
     let rows = match fetch(select_list(&sql, id, sql.key_expression())).await {
-        Err(error) if may_be_from_key::<D>(&error) => fetch(select_list(&sql, id, None)).await,
+        Err(error) if may_be_from_key(&error) => fetch(select_list(&sql, id, None)).await,
         rows => rows,
     };
     rows.map(parse_rows)
@@ -49,7 +50,7 @@ async fn change_rows<D: SqlDatabase>(
         .change_rows(operation, table, change, &columns)
         .await
     {
-        Err(error) if may_be_from_key::<D>(&error) => {
+        Err(error) if may_be_from_key(&error) => {
             let columns = select_list(&sql, id, None);
             database
                 .change_rows(operation, table, change, &columns)
@@ -62,8 +63,8 @@ async fn change_rows<D: SqlDatabase>(
 
 /// Returns whether a statement is worth repeating without the rows' keys. A row must be removable
 /// although its key cannot be computed.
-fn may_be_from_key<D: SqlDatabase>(error: &D::Error) -> bool {
-    matches!(D::row_failure(error), Some(RowFailure::Refused(_)))
+fn may_be_from_key(error: &impl QueryError) -> bool {
+    matches!(error.to_row_failure(), Some(RowFailure::Refused(_)))
 }
 
 /// Makes the selected rows pending again, and returns them. Fails if one would not be sent.

@@ -11,7 +11,7 @@ use tokio::sync::Mutex;
 
 use super::error::FATAL_SEVERITY;
 use super::{SqlServerError, SqlServerOptions, row_to_text};
-use crate::source::advisory::QueryError;
+use crate::source::advisory::Advisory;
 use login::{TdsClient, log_in};
 
 /// A SQL Server session that runs one statement at a time. Cancelling a statement closes the
@@ -74,10 +74,8 @@ impl Session {
     /// It can differ from the login's name.
     pub(super) async fn user_name(&self) -> Result<String, SqlServerError> {
         let results = self.query("reading the user's name", "SELECT USER_NAME()", &[]);
-        let row = match results.await {
-            Err(error) if error.is_refusal() => None,
-            results => results?.into_iter().flatten().next(),
-        };
+        let results = results.await.unless_refused()?.unwrap_or_default();
+        let row = results.into_iter().flatten().next();
         let name = row.and_then(|row| row_to_text(row).pop().flatten());
         Ok(name.unwrap_or_else(|| "USER".to_owned()))
     }

@@ -263,9 +263,16 @@ impl SqlServerError {
             _ => DatabaseErrorKind::Other,
         }
     }
+}
 
-    /// See [`DatabaseError::row_failure`].
-    pub(super) fn row_failure(&self) -> Option<RowFailure> {
+impl QueryError for SqlServerError {
+    fn is_refusal(&self) -> bool {
+        self.number()
+            .is_some_and(|number| !OUTAGE_ERRORS.contains(&number))
+            && !self.is_login_failure()
+    }
+
+    fn to_row_failure(&self) -> Option<RowFailure> {
         let Self::Server {
             number, message, ..
         } = self
@@ -280,22 +287,10 @@ impl SqlServerError {
     }
 }
 
-impl QueryError for SqlServerError {
-    fn is_refusal(&self) -> bool {
-        self.number()
-            .is_some_and(|number| !OUTAGE_ERRORS.contains(&number))
-            && !self.is_login_failure()
-    }
-
-    fn to_row_failure(&self) -> Option<RowFailure> {
-        self.row_failure()
-    }
-}
-
 impl From<SqlServerError> for DatabaseError {
     fn from(error: SqlServerError) -> Self {
         let kind = error.kind();
-        let row_failure = error.row_failure();
+        let row_failure = error.to_row_failure();
         let is_refusal = error.is_refusal();
         let error = Self::new(error.class(), error).with_kind(kind);
         error.with_row_failure(row_failure).with_refusal(is_refusal)
@@ -322,7 +317,7 @@ mod tests {
     fn other_errors_keep_their_operation_and_text_and_blame_no_row() {
         for number in [40544, 701, 468, 1047, 208, 297] {
             let error = server_error(number);
-            assert_eq!(error.row_failure(), None, "{number}");
+            assert_eq!(error.to_row_failure(), None, "{number}");
             assert!(
                 error
                     .to_string()
@@ -339,7 +334,10 @@ mod tests {
 
         for (number, is_kept) in kept.into_iter().chain(replaced) {
             let error = server_error(number);
-            for text in [error.to_string(), error.row_failure().unwrap().to_string()] {
+            for text in [
+                error.to_string(),
+                error.to_row_failure().unwrap().to_string(),
+            ] {
                 assert_eq!(text.contains("The server's text"), is_kept, "{text}");
             }
         }

@@ -3,7 +3,7 @@
 use super::server::Variables;
 use crate::model::finding::Finding;
 use crate::model::{advice, sql};
-use crate::source::advisory::QueryError;
+use crate::source::advisory::Advisory;
 use crate::source::mysql::connection::Connection;
 use crate::source::mysql::error::MySqlError;
 
@@ -42,11 +42,9 @@ impl BinlogRetention {
                 &connection.server().address,
             ));
         }
-        match connection.query(SQL).await {
-            Ok(rows) => Ok((rows.first()).map_or(Self::Unknown, |row| Self::Rds(row.parse(0)))),
-            Err(error) if error.is_refusal() => Ok(Self::Unknown),
-            Err(error) => Err(error),
-        }
+        let rows = connection.query(SQL).await.unless_refused()?;
+        let row = rows.iter().flatten().next();
+        Ok(row.map_or(Self::Unknown, |row| Self::Rds(row.parse(0))))
     }
 
     fn from_variables(variables: &Variables, address: &str) -> Self {

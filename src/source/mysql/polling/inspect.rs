@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::findings::{self, missing_privileges};
 use crate::model::{Column, MappingOptions, TableKind, TypeOid, advice};
-use crate::source::advisory::{Advisory, QueryError};
+use crate::source::advisory::Advisory;
 use crate::source::mysql::catalog::{self, CatalogDefault, DataType};
 use crate::source::mysql::connection::literal;
 use crate::source::mysql::error::MySqlError;
@@ -26,11 +26,9 @@ type Result<T> = std::result::Result<T, MySqlError>;
 /// See [`PollSession::catalog_version`](crate::source::poll::interface::PollSession::catalog_version).
 pub(super) async fn catalog_version(database: &Database, options: &MySqlOptions) -> Result<String> {
     let connection = &database.connection;
-    let grants = match database.fetch("reading privileges", "SHOW GRANTS").await {
-        // A statement then shows that a privilege is missing.
-        Err(error) if error.is_refusal() => Vec::new(),
-        grants => grants?,
-    };
+    // After a refusal, a statement shows that a privilege is missing.
+    let grants = database.fetch("reading privileges", "SHOW GRANTS").await;
+    let grants = grants.unless_refused()?.unwrap_or_default();
     // MariaDB also shows the hash of the password.
     let grants = grants.concat().into_iter().flatten();
     let mut version: String = grants.filter(|it| !it.contains(" IDENTIFIED ")).collect();

@@ -11,6 +11,7 @@ use super::rows::version_expression;
 use super::{Database, Identity, Result, texts};
 use crate::clock;
 use crate::source::RowFailure;
+use crate::source::advisory::QueryError;
 use crate::source::mysql::catalog::DataType;
 use crate::source::mysql::connection::{literal, quote};
 use crate::source::mysql::error::MySqlError;
@@ -192,7 +193,7 @@ impl Database {
             };
             // This fails if the connection is lost, or a deadlock has released the rows that were read.
             let is_undone = self.connection.execute(rollback).await.is_ok();
-            let is_locked = error.row_failure() == Some(RowFailure::Locked);
+            let is_locked = error.to_row_failure() == Some(RowFailure::Locked);
             if !(is_undone && is_locked && write.on_lock == OnLock::Wait) {
                 return Err(error);
             }

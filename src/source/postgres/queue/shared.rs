@@ -3,7 +3,6 @@
 use super::dialect::Postgres;
 use super::row_status::{IS_OWN_VERSION, raise_error, was_raised};
 use crate::model::ErrorClass;
-use crate::source::RowFailure;
 use crate::source::poll::{Backlog, DeadRow, DeadSelection, RowId, TableMapping};
 use crate::source::postgres::{Database, SourceError};
 use crate::source::sql::{Dialect, RowChange, SqlDatabase, TextRow, backlog, dead_rows, evaluator};
@@ -88,10 +87,6 @@ impl SqlDatabase for Database {
 
     fn is_undefined_name(error: &SourceError) -> bool {
         error.is_undefined_name()
-    }
-
-    fn row_failure(error: &SourceError) -> Option<RowFailure> {
-        error.row_failure()
     }
 
     fn unusable(message: String) -> SourceError {

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::model::finding::Finding;
 use crate::model::{CaptureView, Problem, Timestamp, scale_interval};
-use crate::source::advisory::QueryError;
+use crate::source::advisory::Advisory;
 use crate::source::changes::{
     Change, ChangeBatch, ChangeContext, ChangeSession, Continuity, LogInspection, PendingCount,
     PositionStore, Result, SideRecord, SourcePosition,
@@ -230,10 +230,7 @@ impl ChangeSession for ChangeTableSession {
             self.show_identity().await?;
             return Ok(true);
         }
-        self.is_rival_reading = match self.has_rival().await {
-            Err(error) if error.is_refusal() => false,
-            result => result?,
-        };
+        self.is_rival_reading = self.has_rival().await.unless_refused()? == Some(true);
         Ok(false)
     }
 
@@ -331,10 +328,7 @@ impl ChangeSession for ChangeTableSession {
             latency: has_advanced.then_some(age),
             age,
             lag,
-            retention: match self.log.retention().await {
-                Err(error) if error.is_refusal() => None,
-                result => result?,
-            },
+            retention: self.log.retention().await.unless_refused()?.flatten(),
         }))
     }
 

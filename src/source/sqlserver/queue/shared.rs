@@ -5,7 +5,6 @@ use super::dialect::{SqlServer, bracketed};
 use super::identity::Identity;
 use super::parameters::Parameters;
 use crate::model::ErrorClass;
-use crate::source::RowFailure;
 use crate::source::poll::{Backlog, DeadRow, DeadSelection, RowId, TableMapping};
 use crate::source::sql::{Dialect, RowChange, SqlDatabase, TextRow, backlog, dead_rows, evaluator};
 use crate::source::sqlserver::{SqlServerError, row_to_text};
@@ -97,10 +96,6 @@ impl SqlDatabase for Database {
 
     fn is_undefined_name(error: &SqlServerError) -> bool {
         matches!(error.number(), Some(207 | 208 | 4104))
-    }
-
-    fn row_failure(error: &SqlServerError) -> Option<RowFailure> {
-        error.row_failure()
     }
 
     fn unusable(message: String) -> SqlServerError {

@@ -7,7 +7,7 @@ use super::dialect::{READ_HINTS, bracketed, quoted};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Column, ValueKind};
 use crate::source::RowFailure;
-use crate::source::advisory::Advisory;
+use crate::source::advisory::{Advisory, QueryError};
 use crate::source::poll::{TableMapping, Transition};
 use crate::source::sql::validation::{OPERATION, SAMPLE_ROWS, validate};
 use crate::source::sql::{SqlDatabase, Validator};
@@ -85,7 +85,7 @@ impl Validator<Database> for TableValidator<'_> {
         let Err(error) = database.fetch(OPERATION, &sql).await else {
             return Ok(None);
         };
-        match error.row_failure() {
+        match error.to_row_failure() {
             Some(RowFailure::Refused(reason)) => Ok(Some(reason)),
             _ => Err(error),
         }

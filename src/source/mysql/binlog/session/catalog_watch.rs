@@ -1,6 +1,6 @@
 //! Tells whether other tables may have become visible, at a cost that does not depend on their number.
 
-use crate::source::advisory::QueryError;
+use crate::source::advisory::Advisory;
 use crate::source::mysql::connection::{Connection, TextRow};
 use crate::source::mysql::error::MySqlError;
 
@@ -24,10 +24,8 @@ impl CatalogWatch {
         connection: &Connection,
         logged_changes: u64,
     ) -> Result<bool, MySqlError> {
-        let sign = match connection.query(SIGN_SQL).await {
-            Err(error) if error.is_refusal() => None,
-            rows => Some((rows?, logged_changes)),
-        };
+        let rows = connection.query(SIGN_SQL).await.unless_refused()?;
+        let sign = rows.map(|rows| (rows, logged_changes));
 
         let is_same = sign.is_some() && sign == self.sign;
         let is_settled = is_same && self.was_same;

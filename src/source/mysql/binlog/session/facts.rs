@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::BinlogSession;
-use crate::source::advisory::QueryError;
+use crate::source::advisory::Advisory;
 use crate::source::mysql::binlog::columns::KnownDefinitions;
 use crate::source::mysql::binlog::event::BinlogEvent;
 use crate::source::mysql::binlog::resume::{LogServer, LogStream};
@@ -31,11 +31,9 @@ impl LogServer for BinlogSession {
     }
 
     async fn is_replica(&self) -> Result<bool, MySqlError> {
-        match replication_channels(&self.connection).await {
-            // That is the safe assumption: a gap at the first position then has no lower bound.
-            Err(error) if error.is_refusal() => Ok(true),
-            channels => Ok(!channels?.is_empty()),
-        }
+        // A replica is the safe assumption: a gap at the first position then has no lower bound.
+        let channels = replication_channels(&self.connection).await;
+        Ok(channels.unless_refused()? != Some(Vec::new()))
     }
 
     async fn dump(&self, request: DumpRequest) -> Result<EventStream, MySqlError> {
