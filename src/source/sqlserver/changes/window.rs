@@ -104,16 +104,29 @@ impl ChangeWindow {
         self.cursors.iter().any(TableCursor::needs_fetch)
     }
 
+    /// Fetches the next changes. No cursor moves until they are known to be complete, so an error or a
+    /// cancellation leaves the window as it was.
     pub(super) async fn fetch(&mut self, log: &ChangeLog) -> Result<(), SqlServerError> {
-        let mut starts = Vec::new();
+        let mut fetched = Vec::new();
         for cursor in &mut self.cursors {
             if cursor.needs_fetch() {
-                let start = cursor.instance.start.max(cursor.fetched_position.commit);
-                Box::pin(cursor.fetch(log)).await?;
-                starts.push((&cursor.instance, start));
+                let batch = Box::pin(cursor.fetch(log)).await?;
+                fetched.push((cursor, batch));
             }
         }
-        check_not_cleaned_up(log, &starts).await
+        if fetched.is_empty() {
+            return Ok(());
+        }
+
+        let instances = log.instances().await?;
+        for (cursor, _) in &fetched {
+            cursor.check_not_cleaned_up(&instances)?;
+        }
+
+        for (cursor, (changes, has_more)) in fetched {
+            cursor.advance(changes, has_more);
+        }
+        Ok(())
     }
 
     /// Returns the next change and the ID of its change table, unless that requires a query.
@@ -134,7 +147,8 @@ impl TableCursor {
         !self.is_done && self.changes.is_empty()
     }
 
-    async fn fetch(&mut self, log: &ChangeLog) -> Result<(), SqlServerError> {
+    /// Returns the next changes, and whether more follow.
+    async fn fetch(&self, log: &ChangeLog) -> Result<(Vec<TimedInsert>, bool), SqlServerError> {
         let columns = self.schema.used_columns();
         let fetch_future = log.read_batch(
             &self.instance,
@@ -153,7 +167,10 @@ impl TableCursor {
         if is_affected_by_types {
             self.schema.verify(log, &self.instance).await?;
         }
-        let (changes, has_more) = result?;
+        result
+    }
+
+    fn advance(&mut self, changes: Vec<TimedInsert>, has_more: bool) {
         self.is_done = !has_more;
         self.fetch_size
             .learn(changes.iter().map(|change| &change.insert.row));
@@ -161,32 +178,23 @@ impl TableCursor {
             self.fetched_position = last.insert.place;
         }
         self.changes = changes.into();
-        Ok(())
-    }
-}
-
-/// Checks that cleanup has not removed any of the rows that were just read from these positions.
-///
-/// A window can stay open for days while the broker is unavailable. Cleanup advances a change
-/// table's start position before it deletes rows, so checking it after the reads is sufficient.
-async fn check_not_cleaned_up(
-    log: &ChangeLog,
-    starts: &[(&CaptureInstance, LogPosition)],
-) -> Result<(), SqlServerError> {
-    if starts.is_empty() {
-        return Ok(());
     }
 
-    let instances = log.instances().await?;
-    for (read, start) in starts {
+    /// Checks that cleanup has not removed any of the rows that were just read.
+    ///
+    /// A window can stay open for days while the broker is unavailable. Cleanup advances a change
+    /// table's start position before it deletes rows, so checking it after the read is sufficient.
+    fn check_not_cleaned_up(&self, instances: &[CaptureInstance]) -> Result<(), SqlServerError> {
+        let start = self.instance.start.max(self.fetched_position.commit);
         let is_intact =
-            |current: &CaptureInstance| current.id == read.id && current.start <= *start;
-        if !instances.iter().any(is_intact) {
-            return Err(SqlServerError::NotYet(format!(
-                "the change table of capture instance {} was cleaned up or dropped while it was being read; the read will be retried",
-                read.name
-            )));
+            |current: &CaptureInstance| current.id == self.instance.id && current.start <= start;
+        if instances.iter().any(is_intact) {
+            return Ok(());
         }
+
+        Err(SqlServerError::NotYet(format!(
+            "the change table of capture instance {} was cleaned up or dropped while it was being read; the read will be retried",
+            self.instance.name
+        )))
     }
-    Ok(())
 }
