@@ -105,3 +105,56 @@ impl Error for DatabaseError {
         self.cause.source()
     }
 }
+
+/// Returns the text of an unfamiliar error without the parts in which MySQL and SQL Server put a row's
+/// data: whatever is between quotes, and whatever follows the word "value".
+pub(super) fn omit_values(message: &str) -> String {
+    let mut text = omit_quoted(message);
+    if let Some(start) = text.to_ascii_lowercase().find("value") {
+        text.truncate(start + "value".len());
+        text.push_str(" ...");
+    }
+    text
+}
+
+/// Removes everything from the first opening quote to the last quote, because the servers do not
+/// escape the quotes within a value.
+fn omit_quoted(message: &str) -> String {
+    const QUOTES: [char; 2] = ['\'', '"'];
+    /// MySQL cuts a longer message off, so its last quote may be within the value.
+    const MAX_WHOLE_BYTES: usize = 500;
+    let is_opening = |(before, rest): &(&str, &str)| {
+        let may_be_apostrophe = rest.starts_with("'t ") || rest.starts_with("'s ");
+        !(may_be_apostrophe && before.ends_with(char::is_alphabetic))
+    };
+
+    let mut splits = message
+        .match_indices(QUOTES)
+        .map(|(index, _)| message.split_at(index));
+    let Some((before, quoted)) = splits.find(is_opening) else {
+        return message.to_owned();
+    };
+
+    let closed = quoted
+        .rsplit_once(QUOTES)
+        .filter(|(inner, _)| !inner.is_empty() && message.len() <= MAX_WHOLE_BYTES);
+    format!("{before}'...'{}", closed.map_or("", |(_, after)| after))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unfamiliar_message_keeps_only_the_servers_words() {
+        let cut_off = format!(r#"Bad '{{"name":"{}"#, "secret".repeat(90));
+        for (message, expected) in [
+            ("Can't do that", "Can't do that"),
+            ("'it's secret' is no zone", "'...' is no zone"),
+            ("The key value is (secret)", "The key value ..."),
+            (cut_off.as_str(), "Bad '...'"),
+        ] {
+            assert_eq!(omit_values(message), expected);
+        }
+    }
+}

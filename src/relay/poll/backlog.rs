@@ -6,6 +6,7 @@ use crate::config::{OnRefusal, Polling};
 use crate::model::finding::Finding;
 use crate::model::{Blocker, Cause, OldestEvent, Outbox, Problem, advice, quantity};
 use crate::source::DatabaseError;
+use crate::source::advisory::QueryError;
 use crate::source::poll::interface::PollSession;
 use crate::source::poll::{
     Backlog, DeadRow, DeadSelection, StrandedRows, StrandedScan, TableMapping,
@@ -177,8 +178,9 @@ pub(super) fn dead_rows_finding(
 pub(super) fn failed_search(table: &TableMapping, error: &DatabaseError) -> Finding {
     Finding::warning(
         format!(
-            "The number of stranded rows in table {} is unknown: {error}.",
-            table.name()
+            "The number of stranded rows in table {} is unknown: {}.",
+            table.name(),
+            error.to_safe_text()
         ),
         advice("check that the mapping's conditions are valid and quick to evaluate for every row"),
     )

@@ -89,8 +89,9 @@ impl Retention {
                 match self.purge_page(session, table, purge).await {
                     Err(error) if error.is_refusal() || error.class() == ErrorClass::Fatal => {
                         tracing::warn!(
-                            "Could not delete old rows from {}: {error}. Delivery is not affected.",
-                            table.name()
+                            "Could not delete old rows from {}: {}. Delivery is not affected.",
+                            table.name(),
+                            error.to_safe_text()
                         );
                         self.next_run = started + scale_interval(INTERVAL);
                         return Ok(());

@@ -9,6 +9,7 @@ use super::options::MySqlOptions;
 use crate::model::finding::Finding;
 use crate::model::{ErrorChain, ErrorClass, advice};
 use crate::source::advisory::QueryError;
+use crate::source::error::omit_values;
 use crate::source::{DatabaseError, DatabaseErrorKind, RowFailure};
 
 /// An error from MySQL or MariaDB, or from the connection to it.
@@ -181,7 +182,7 @@ impl MySqlError {
                 Some(text) => text.to_owned(),
                 None if is_general => message.to_owned(),
                 None if code == SYNTAX_ERROR => "The statement has a syntax error".to_owned(),
-                None => omit_quoted(message),
+                None => omit_values(message),
             },
             original: message.into(),
             doing: doing.to_owned(),
@@ -344,28 +345,6 @@ fn describe_row_error<'m>(code: u16, state: &str, message: &'m str) -> Option<&'
         _ if ROW_STATES.iter().any(|class| state.starts_with(class)) => OMITTED,
         _ => return None,
     })
-}
-
-/// Removes everything from the first opening quote to the last quote. The server puts values between
-/// quotes, and does not escape those within them.
-fn omit_quoted(message: &str) -> String {
-    const QUOTES: [char; 2] = ['\'', '"'];
-    let is_opening = |(before, rest): &(&str, &str)| {
-        let may_be_apostrophe = rest.starts_with("'t ") || rest.starts_with("'s ");
-        !(may_be_apostrophe && before.ends_with(char::is_alphabetic))
-    };
-
-    let mut splits = message
-        .match_indices(QUOTES)
-        .map(|(index, _)| message.split_at(index));
-    let Some((before, quoted)) = splits.find(is_opening) else {
-        return message.to_owned();
-    };
-
-    let closed = quoted
-        .rsplit_once(QUOTES)
-        .filter(|(inner, _)| !inner.is_empty());
-    format!("{before}'...'{}", closed.map_or("", |(_, after)| after))
 }
 
 impl DumpRefusal {

@@ -4,6 +4,7 @@ use std::io;
 
 use crate::model::ErrorClass;
 use crate::source::advisory::QueryError;
+use crate::source::error::omit_values;
 use crate::source::{DatabaseError, DatabaseErrorKind, RowFailure};
 use crate::tls::is_verification_failure;
 use crate::token::TokenError;
@@ -190,7 +191,7 @@ impl SqlServerError {
 
 /// Returns whether the values of one row can cause an error.
 fn is_row_error(number: u32) -> bool {
-    let has_harmless_message = matches!(
+    let is_listed = matches!(
         number,
         // Conversion
         210 | 234..=237 | 241 | 242 | 289 | 292..=296 | 298 | 8114 | 8169 | 8170 | 9807..=9820
@@ -203,7 +204,7 @@ fn is_row_error(number: u32) -> bool {
         // A trigger has ended the transaction.
         | 266 | 3609 | 3616 | 3930
     );
-    has_harmless_message || substitute_message(number).is_some()
+    is_listed || substitute_message(number).is_some()
 }
 
 /// Returns a description of an error whose own message can quote a row's value.
@@ -229,8 +230,28 @@ fn redact(number: u32, message: &str) -> String {
         return "The message is omitted, because it may quote a row".to_owned();
     }
 
-    let message = substitute_message(number).unwrap_or(message);
-    message.trim_end_matches('.').to_owned()
+    let message = message.trim_end_matches('.');
+    match substitute_message(number) {
+        Some(substitute) => substitute.to_owned(),
+        None if number == BABELFISH_ERROR || quotes_only_names(number) => message.to_owned(),
+        None => omit_values(message),
+    }
+}
+
+/// Returns whether an error's message is known to quote nothing but names and the statement.
+fn quotes_only_names(number: u32) -> bool {
+    let is_listed = matches!(
+        number,
+        // Syntax, names, types and collations
+        100..=209 | 243 | 257 | 264 | 271..=273 | 334 | 402 | 446..=468 | 2812 | 4104 | 4121 | 4145 | 8102
+        // Privileges, session options and logins
+        | 229 | 230 | 262 | 300 | 916 | 1088 | 1934 | 18_400..=18_499 | 40_615
+        // The statements of `setup`
+        | 2714 | 2760 | 15_000..=15_999 | 22_800..=22_999
+        // Constraints
+        | 515 | 547
+    );
+    is_listed || CONTENTION_ERRORS.contains(&number) || OUTAGE_ERRORS.contains(&number)
 }
 
 /// Returns a suggested fix for errors whose server message does not include one.
@@ -340,6 +361,14 @@ mod tests {
             ] {
                 assert_eq!(text.contains("The server's text"), is_kept, "{text}");
             }
+        }
+    }
+
+    #[test]
+    fn only_a_familiar_error_keeps_what_it_quotes() {
+        for (number, is_kept) in [(207, true), (547, true), (9820, false), (1505, false)] {
+            let text = redact(number, "It has 'quoted' this.");
+            assert_eq!(text.contains("quoted"), is_kept, "{number}");
         }
     }
 
