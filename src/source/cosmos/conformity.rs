@@ -161,7 +161,11 @@ impl Database {
         let has_news =
             findings.iter().any(is_new) || survey.refusals.len() > known_refusals.count();
         let version = version + u64::from(has_news);
-        findings.extend(survey.refusals);
+        // Each search can find events that a worker sends and outboxd would not.
+        findings.extend(survey.refusals.into_iter().map(|refusal| Finding {
+            is_hazard: true,
+            ..refusal
+        }));
 
         let has_seen_event =
             !survey.observations.is_empty() || last.as_ref().is_some_and(|it| it.has_seen_event);

@@ -52,7 +52,11 @@ pub(super) fn judge(
     fixes: &FixSyntax,
 ) -> Vec<Finding> {
     let mut findings = mapping_findings(table, polling);
-    findings.extend(report.zones);
+    // A wrong zone selects or deletes the wrong rows, so one that could not be checked is a hazard too.
+    findings.extend(report.zones.into_iter().map(|finding| Finding {
+        is_hazard: finding.is_hazard || finding.severity == Severity::Unknown,
+        ..finding
+    }));
     findings.extend(report.invalid_sql);
 
     // Nothing reliable can be said about the defaults and the indexes of an invalid mapping.

@@ -24,6 +24,7 @@ pub(super) async fn report(database: &Database, table: &mut TableMapping) -> Res
     let layout = &*database.layout(table)?;
     let mut others = Vec::from_iter(check_engine(layout));
 
+    let mut zones = Vec::new();
     let zone = SessionZone::read(&database.connection).await;
     let zone = match find_timestamp_identity(table, layout) {
         Some(column) => {
@@ -31,7 +32,8 @@ pub(super) async fn report(database: &Database, table: &mut TableMapping) -> Res
             others.extend(check_identity(table, column, &zone));
             Some(zone)
         }
-        None => zone.or_unknown("the server's time zone", &mut others)?,
+        None if table.used_zones().is_empty() => zone.unless_refused()?,
+        None => zone.or_unknown("the server's time zone", &mut zones)?,
     };
 
     let access = check_privileges(database, table).await?;
@@ -40,10 +42,11 @@ pub(super) async fn report(database: &Database, table: &mut TableMapping) -> Res
         invalid_sql = validation::check(database, table, layout).await?;
     }
 
+    zones.extend(check_zones(database, table, zone).await?);
     let order = layout.column(table.order_column())?;
     Ok(TableReport {
         invalid_sql,
-        zones: check_zones(database, table, zone).await?,
+        zones,
         missing_indexes: Vec::from_iter(indexes::check(table, layout)),
         access: Vec::from_iter(access),
         is_ordered_by_application: !order.is_auto_increment && order.default.is_none(),

@@ -5,8 +5,8 @@ use super::dialect::{READ_HINTS, literal};
 use crate::model::Zone;
 use crate::model::finding::Finding;
 use crate::source::advisory::Advisory;
-use crate::source::poll::TableMapping;
 use crate::source::poll::findings::{ZoneEvidence, check_zones, invalid_zone};
+use crate::source::poll::{TableMapping, ZoneBasis};
 use crate::source::sql::SqlDatabase;
 use crate::source::sqlserver::SqlServerError;
 
@@ -59,6 +59,15 @@ impl Database {
         let Some(clock) = clock.or_unknown("the server's time zone", &mut findings)? else {
             return Ok(findings);
         };
+        // Before version 2019, the offset in summer is unknown. It matters only if UTC is a guess.
+        if mapping
+            .used_zones()
+            .iter()
+            .all(|zone| zone.basis != ZoneBasis::Unknown)
+        {
+            findings.clear();
+        }
+
         let lowest_age = self.lowest_age(mapping).await;
         let subject = format!("table {} for times in the future", mapping.name());
         let lowest_age = lowest_age.or_unknown(subject, &mut findings)?.flatten();

@@ -3,6 +3,8 @@
 use super::{apply_printed_lines, delivered_outbox, run_worker};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
+use crate::support::proxy::Proxy;
+use crate::support::statement_filter::StatementFilter;
 use crate::support::topic;
 
 const WORKER: &str = "SELECT order_id, payload::text, type FROM outbox
@@ -276,4 +278,20 @@ async fn partition_column_gets_its_lines() {
     )
     .await;
     assert_fixed_by_lines(&mut setup, "shard:partition");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_time_zone_query_is_a_doubt() {
+    let change =
+        "ALTER TABLE outbox ALTER created_at TYPE timestamp USING created_at AT TIME ZONE 'UTC'";
+    let (database, mut setup) = outbox_after(change).await;
+    setup.set("outboxd.poll.time.zone", "UTC");
+
+    let filter = StatementFilter::default();
+    filter.refuse(|statement| statement.contains("AS sampled (age)"));
+    let proxy = Proxy::with_postgres_target(database.services.pg_port).await;
+    proxy.set_filter(filter);
+    setup.use_database_proxy(&proxy);
+
+    assert_refused(&setup, &["difference:\n- Could not check the time zones"]);
 }
