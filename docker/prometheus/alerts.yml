@@ -163,7 +163,9 @@ groups:
             for an old transaction, on PostgreSQL in pg_stat_activity and pg_prepared_xacts.
 
       - alert: OutboxdCheckFailing
-        expr: outboxd_check_failing == 1 and outboxd_streaming == 1
+        expr: >-
+          outboxd_check_failing == 1 and outboxd_streaming == 1
+          or ignoring (cause, severity, runbook) outboxd_problem{cause="check_failing"} > 0
         for: 5m
         labels: {severity: warn}
         annotations:
@@ -171,7 +173,7 @@ groups:
           summary: Connector {{ $labels.connector }} cannot check its log and its tables.
           meaning: >-
             Events are being delivered, but a change that keeps events out of the stream is not
-            detected until a check succeeds.
+            detected until a check succeeds. Neither are the dead and late rows of a polled table.
           action: Read the reason on the status page, then run outboxd check FILE.
 
       - alert: OutboxdNeedsAction

@@ -368,6 +368,17 @@ tests:
       - expr: ALERTS{alertname="OutboxdPublishErrors",alertstate="firing"}
         eval_time: 15m
         exp_samples: []
+  - name: "A polled table that cannot be counted warns"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_problem{connector="claims",cause="check_failing",severity="warn"}'
+        values: '1x10'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="OutboxdCheckFailing",alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - labels: '{}'
+            value: 1
   - name: "No alert follows a switchover"
     interval: 30s
     input_series:

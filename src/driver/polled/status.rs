@@ -225,8 +225,9 @@ impl PolledStatus {
 
         let report = BacklogReport::fetch(session, table).await;
         let report = report.or_unknown(subject("backlog"), &mut warnings)?;
-        if let Some(report) = &report {
-            self.add_problems(table, report, config);
+        match &report {
+            Some(report) => self.add_problems(table, report, config),
+            None => self.causes.push(Cause::CheckFailing),
         }
 
         let instances = session.instances(table).await;

@@ -38,6 +38,9 @@ pub(in crate::ops) struct TableBacklog {
     /// Whether the counts are still being refreshed.
     #[serde(skip)]
     is_current: bool,
+    /// Whether the server keeps refusing to count the rows.
+    #[serde(skip)]
+    is_refused: bool,
     /// Whether this instance handles any part of the table.
     pub(in crate::ops) is_ours: bool,
     /// The time at which the rows were last counted.
@@ -73,6 +76,12 @@ impl TableBacklog {
                 "Rejected rows in {table}: {rejected}. They are retried, and may block their keys meanwhile."
             );
             add(Cause::RowsRejected, detail);
+        }
+        if self.is_refused {
+            let detail = format!(
+                "The rows of {table} cannot be counted, so dead and late rows raise no alert; run outboxd check FILE."
+            );
+            add(Cause::CheckFailing, detail);
         }
         if self.has_default_mark {
             let detail = format!(
@@ -161,6 +170,10 @@ impl QueueMetrics {
         self.backlog.lock().rejected_rows = rows;
     }
 
+    pub(crate) fn set_count_refused(&self, is_refused: bool) {
+        self.backlog.lock().is_refused = is_refused;
+    }
+
     pub(crate) fn set_undated(&self, is_undated: bool) {
         self.backlog.lock().is_undated = is_undated;
     }
@@ -188,6 +201,7 @@ impl QueueMetrics {
     /// Marks the backlog as unknown, for example while the connector is paused or has failed.
     pub fn clear_backlog(&self) {
         self.backlog.lock().is_current = false;
+        self.set_count_refused(false);
         self.stranded.clear();
         for gauge in [&self.pending_rows, &self.dead_rows, &self.lag] {
             gauge.set(f64::NAN);

@@ -17,6 +17,8 @@ use crate::source::poll::interface::PollSession;
 /// The pause between polls from which its reason is logged, and how often that is done.
 const NOTABLE_PAUSE: Duration = Duration::from_millis(100);
 const EXPLANATION_INTERVAL: Duration = Duration::from_secs(600);
+/// The number of consecutive refusals that is reported. A migration can cause one.
+const LASTING_REFUSALS: u64 = 2;
 
 impl PolledTable {
     /// Refreshes the metrics of the undelivered rows, and the problems that need a query.
@@ -48,16 +50,18 @@ impl PolledTable {
         session: &dyn PollSession,
         count: Result<Backlog, DatabaseError>,
     ) -> Result<Option<Backlog>, Failure> {
+        const SUBJECT: &str = "backlog";
         let metrics = &self.metrics;
         metrics.set_undated(!self.mapping.has_creation_time());
         metrics.set_default_mark(self.mapping.has_default_mark());
 
-        let backlog = self.tolerate_refusal(session, "backlog", count).await?;
+        let backlog = self.tolerate_refusal(session, SUBJECT, count).await?;
         let is_owned = !self.share.is_empty();
         match backlog {
             Some(rows) => metrics.set_backlog(rows.pending, rows.dead, rows.oldest, is_owned),
             None => metrics.clear_backlog(),
         }
+        metrics.set_count_refused(self.refusals.lock().get(SUBJECT) >= Some(&LASTING_REFUSALS));
         metrics.set_rejected_rows(self.blocked.count());
         Ok(backlog)
     }
@@ -163,14 +167,13 @@ impl PolledTable {
             return self.tolerate_row_failure(session, result).await;
         };
 
-        // A migration can cause one refusal, so the second is logged.
         let count = self
             .refusals
             .lock()
             .get(subject)
             .map_or(1, |count| count + 1);
         self.refusals.lock().insert(subject, count);
-        if count == 2 {
+        if count == LASTING_REFUSALS {
             tracing::warn!("{unknown}.");
         }
 

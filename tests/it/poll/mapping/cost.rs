@@ -34,7 +34,7 @@ async fn refused_count_is_unknown_and_does_not_stop_delivery() {
             format!("IF current_query() LIKE '%AS counted%' THEN RAISE SQLSTATE '{code}'; END IF");
         let table = create_table(&body).await;
         let mut outboxd = table.setup.spawn();
-        outboxd.wait_for_log("Could not check the backlog").await;
+        outboxd.wait_for_cause("check_failing").await;
 
         table.insert("a1").await;
         table.wait_until("a1", "status = 'SENT'").await;
