@@ -4,6 +4,7 @@
 //! so a new statement fails it until it is either advisory or listed. A stress test refuses each
 //! statement in turn, and shows that the listed ones do stop delivery, and that no event is lost.
 
+mod conditional;
 mod cosmos;
 mod guard;
 mod handshake;

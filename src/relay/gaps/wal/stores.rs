@@ -31,6 +31,7 @@ use crate::config::PostgresSettings;
 use crate::model::SlotName;
 use crate::relay::state::topic::{FORMER_TIMEOUT, TopicRecord};
 use crate::sink::TransactionSetupError;
+use crate::source::advisory::Advisory;
 use crate::source::postgres::{Comment, SlotSession, SourceError, StateComments, StreamFacts};
 use merge::merge;
 use topic::{Content, Search, StateTopic};
@@ -262,15 +263,11 @@ impl WalStore {
             Place::Nowhere => Search::None,
             // A new owner's state may be under the key of a former slot or prefix.
             Place::Publication(_) if !self.depends_on_former_topic(&comments) => Search::None,
-            _ if database
-                .idle_slots()
-                .await?
-                .iter()
-                .any(|slot| slot != self.slot()) =>
-            {
-                Search::OtherSlots
-            }
-            _ => Search::IfMissing,
+            // The list only saves the wider search.
+            _ => match database.idle_slots().await.unless_refused()? {
+                Some(idle) if idle.iter().all(|slot| slot == self.slot()) => Search::IfMissing,
+                _ => Search::OtherSlots,
+            },
         };
 
         let _turn = self.0.turn.lock().await;

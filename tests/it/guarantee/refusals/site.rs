@@ -74,6 +74,13 @@ impl Site {
         }
     }
 
+    pub async fn execute(&self, sql: &str) {
+        match &self.deployment {
+            AnyDeployment::Log(deployment) => deployment.source.execute(sql).await,
+            AnyDeployment::Polled(deployment) => deployment.source.execute(sql).await,
+        }
+    }
+
     /// Commits an event. Where possible, only the log has it, so that no snapshot can hide its loss.
     pub async fn write(&mut self) {
         let rows = if self.has_delivered {
