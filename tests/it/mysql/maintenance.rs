@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::gaps::{find_gap, list_gaps, send_missing};
 use super::resume::insert;
 use crate::support::eventually;
-use crate::support::mysql::{Outbox, READER, Server, insert_sql};
+use crate::support::mysql::{OUTBOX_DDL, Outbox, READER, Server, insert_sql};
 use crate::support::topic::isolation;
 
 /// A table in another database than the outboxes, and the one of pt-table-checksum.
@@ -133,6 +133,86 @@ async fn suspicion_pages_for_and_sends_only_the_rows_of_its_period() {
     let arguments = ["--gap", &gap, "--send", "--send-unknown"];
     outbox.setup.run_command("audit", &arguments);
     assert_eq!(outbox.delivered_ids(), [3, 4, 1, 2]);
+}
+
+/// Returns the rows, and the type and size of each binlog event after a position in its file.
+async fn evidence(outbox: &Outbox, (file, start): &(String, u64)) -> String {
+    let sql = format!("SHOW BINLOG EVENTS IN '{file}' FROM {start}");
+    let offset = |text: &Option<String>| text.as_ref().unwrap().parse::<u64>().unwrap();
+    let events = outbox.query(&sql).await.into_iter();
+    let events = events.map(|event| (event[2].clone(), offset(&event[4]) - offset(&event[1])));
+    let events = Vec::from_iter(events);
+
+    let rows = outbox.query("SELECT * FROM outbox").await;
+    format!("{events:?} {rows:?}")
+}
+
+/// Starts the connector, which must list a period without an alert, and deliver only a new event.
+async fn assert_only_listed(outbox: &Outbox, id: u64) {
+    let mut relay = outbox.start().await;
+    insert(outbox, [id]).await;
+    outbox.wait_until_stored().await;
+    wait_for_audits(outbox).await;
+
+    assert_eq!(relay.stop().await, 0);
+    list_gaps(outbox).assert_exit(0, &["no action is needed"]);
+    assert_eq!(outbox.delivered_ids(), Vec::from_iter(1..=id));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn losses_without_an_alert_leave_the_evidence_of_maintenance() {
+    let ddl = format!(
+        "{OUTBOX_DDL}; ALTER TABLE outbox ADD created_at timestamp NOT NULL DEFAULT CURRENT_TIMESTAMP; \
+         CREATE TABLE orders (id int); {OTHER_TABLES}"
+    );
+    let server = Server::dedicated().start();
+    let mut outbox = Outbox::with_table(&server, &ddl).await;
+
+    // A row from before the first start is left out on purpose.
+    let old_row = "INSERT INTO outbox VALUES (90, 'order', 'A', 'T', '{}', '2020-01-01')";
+    outbox.execute(old_row).await;
+    let harmless = evidence(&outbox, &outbox.binlog_end().await).await;
+    outbox.execute("TRUNCATE outbox").await;
+
+    let mut relay = outbox.start().await;
+    outbox.execute(&insert_and_delete_sql(1)).await;
+    outbox.wait_for_id(1).await;
+    assert_eq!(relay.stop().await, 0);
+
+    // The file loses an event without a row and a backdated one, and ends as after a kill.
+    let end = outbox.binlog_end().await;
+    outbox.execute(&insert_and_delete_sql(89)).await;
+    outbox.execute(old_row).await;
+    server.stop();
+    let path = server.data_dir().join(&end.0);
+    let file = std::fs::File::options().write(true).open(path).unwrap();
+    file.set_len(end.1).unwrap();
+    server.restart(&[]);
+    outbox.reconnect().await;
+    assert_eq!(evidence(&outbox, &end).await, harmless);
+    assert_only_listed(&outbox, 2).await;
+
+    // The account cannot see the trigger, which may be older than the binlog.
+    let hidden = insert_and_delete_sql(91).replace("outbox", &format!("{}.outbox", outbox.name));
+    let losses = format!(
+        "SET sql_log_bin = 0; {}; \
+         CREATE TRIGGER percona.hide AFTER INSERT ON percona.checksums FOR EACH ROW BEGIN {hidden}; END; \
+         SET sql_log_bin = 1",
+        insert_sql(92, "A", "{}").replace("outbox", "fresh")
+    );
+    let maintain = async |unlogged: &str| {
+        let start = outbox.binlog_end().await;
+        let swap = format!(
+            "CREATE TABLE fresh LIKE outbox; {unlogged}; RENAME TABLE outbox TO old, fresh TO outbox; \
+             DROP TABLE old; TRUNCATE outbox"
+        );
+        outbox.execute(&swap).await;
+        let checksum = "REPLACE INTO percona.checksums SELECT COUNT(*) FROM orders";
+        execute_as_statements(&outbox, checksum).await;
+        evidence(&outbox, &start).await
+    };
+    assert_eq!(maintain("DO 0").await, maintain(&losses).await);
+    assert_only_listed(&outbox, 3).await;
 }
 
 /// A connector without an outbox looks for one at every check.

@@ -394,8 +394,8 @@ impl Assembler {
         };
         let is_routine = table.as_ref().is_some_and(Outboxes::is_checksum_table)
             || databases.is_some_and(|names| self.outboxes.are_outside(&names));
-        self.empty_tables
-            .retain(|name| is_routine && Some(name) != table.as_ref());
+        // Its trigger can fill a table that is renamed to an outbox later, also in another database.
+        self.empty_tables.clear();
 
         let cause = if is_routine {
             "a write to another database was logged in statement format"

@@ -487,6 +487,7 @@ fn swap_is_routine_only_if_the_new_table_was_never_written() {
         ("ALTER TABLE fresh AUTO_INCREMENT = 9", "routine"),
         ("BEGIN|@fresh|X", "suspect:outbox"),
         ("BEGIN|INSERT INTO t VALUES (1)|X", "suspect:outbox"),
+        ("BEGIN|DELETE FROM percona.checksums|X", "suspect:outbox"),
         ("RENAME TABLE fresh TO u, t TO fresh", "suspect:outbox"),
     ] {
         let output = read(&format!(
