@@ -430,6 +430,14 @@ mod tests {
         response.into_error(operation)
     }
 
+    /// A slot for each replica would duplicate every event.
+    #[test]
+    fn replica_that_loses_the_race_for_the_slot_needs_no_action() {
+        let error = server_error("starting replication", "55006", "the slot is active");
+        assert_eq!(error.class(), ErrorClass::Retry);
+        assert!(error.to_string().contains("needs no action"), "{error}");
+    }
+
     #[test]
     fn only_transient_sqlstates_are_retried() {
         for code in [

@@ -1,11 +1,14 @@
 //! `init` takes the message from the worker's topics and records, or from the user.
 
+use std::time::Duration;
+
 use rdkafka::producer::BaseRecord;
 
 use super::NewUser;
 use super::questions::{assert_lines, database_with};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::CommandOutput;
+use crate::support::proxy::{Fault, Framing, Proxy};
 use crate::support::secured_kafka::Listener;
 use crate::support::service_bus::MockServiceBus;
 use crate::support::services::DedicatedKafka;
@@ -198,4 +201,17 @@ async fn offered_answers_and_a_login_give_a_safe_file() {
     setup
         .run_command("adopt", &[overlap, too_narrow])
         .assert_exit(1, &["does not fit this part"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_broker_is_awaited_if_its_records_were_requested() {
+    let database = database_with("CREATE TABLE outbox (id serial PRIMARY KEY, payload text)").await;
+    let proxy = Proxy::with_target(&database.services.kafka, Framing::Kafka).await;
+    // Listing the topics takes two responses, and otherwise gets 3 s.
+    proxy.set_fault_for_new_connections(Fault::Delayed(Duration::from_millis(1600)));
+
+    let user = NewUser::new(&database).with_brokers(format!("127.0.0.1:{}", proxy.port()));
+    let init = user.init_with("--read-records");
+    assert!(user.file().exists(), "{init}");
+    assert!(!init.to_string().contains("could not be listed"), "{init}");
 }
