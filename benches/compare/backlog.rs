@@ -42,9 +42,21 @@ pub enum Format {
     Avro,
     /// Avro in which the payload is expanded into a record.
     ExpandedAvro,
+    /// Debezium's change envelope, as JSON without schemas.
+    Envelope,
+    /// The envelope with its schema in each record, which is Kafka Connect's default.
+    EnvelopeWithSchemas,
+    /// The row that `ExtractNewRecordState` leaves, as JSON without schemas.
+    FlatRow,
 }
 
-pub const SHAPES: [BacklogShape; 11] = [
+impl Format {
+    pub fn has_router(self) -> bool {
+        matches!(self, Self::Text | Self::Avro | Self::ExpandedAvro)
+    }
+}
+
+pub const SHAPES: [BacklogShape; 14] = [
     shape("single", "1 per transaction", 500_000, "300", 1, 0),
     shape("fifty", "50 per transaction", 1_000_000, "300", 50, 0),
     shape("million", "1 transaction", 1_000_000, "300", 0, 0),
@@ -54,15 +66,22 @@ pub const SHAPES: [BacklogShape; 11] = [
     shape("single-5m", "1 per transaction", 5_000_000, "300", 1, 0),
     spread("topics-50", "1 per transaction, 50 topics", 50),
     spread("topics-500", "1 per transaction, 500 topics", 500),
-    avro("avro", "1 per transaction, Avro", Format::Avro),
-    avro(
+    formatted("avro", "1 per transaction, Avro", Format::Avro),
+    formatted(
         "avro-expanded",
         "1 per transaction, Avro of expanded JSON",
         Format::ExpandedAvro,
     ),
+    formatted("envelope", "1 per transaction, envelope", Format::Envelope),
+    formatted(
+        "envelope-schemas",
+        "1 per transaction, envelope with schemas",
+        Format::EnvelopeWithSchemas,
+    ),
+    formatted("flat", "1 per transaction, flat row", Format::FlatRow),
 ];
 
-const fn avro(name: &'static str, description: &'static str, format: Format) -> BacklogShape {
+const fn formatted(name: &'static str, description: &'static str, format: Format) -> BacklogShape {
     BacklogShape {
         format,
         ..shape(name, description, 500_000, "300", 1, 0)
@@ -182,7 +201,11 @@ impl<'s> Backlog<'s> {
 
     /// Creates the topics and copies the slot for one run.
     pub async fn begin_run(&self) -> BenchRun<'s> {
-        let run = BenchRun::with_topic_count(self.testbed, self.shape.topic_count).await;
+        let run = if self.shape.format.has_router() {
+            BenchRun::with_topic_count(self.testbed, self.shape.topic_count).await
+        } else {
+            BenchRun::with_table_topic(self.testbed).await
+        };
         self.copy_slot(&run.slot).await;
         run
     }

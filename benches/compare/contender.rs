@@ -22,7 +22,7 @@ pub enum Contender {
     Outboxd,
     /// The binary that is given with `--against`.
     OtherBuild,
-    /// Debezium with string or Avro converters, large batches and queues, lz4, a 2 GB heap and offset
+    /// Debezium with outboxd's converters, large batches and queues, lz4, a 2 GB heap and offset
     /// commits every second.
     DebeziumTuned,
     /// Debezium configured as in its documentation's examples.
@@ -113,11 +113,31 @@ pub struct RelaySpec<'s> {
 }
 
 impl RelaySpec<'_> {
+    /// Returns the connector's settings for topics and transforms.
+    fn routing(&self) -> String {
+        let prefix = self.prefix;
+        match self.format {
+            Format::Envelope | Format::EnvelopeWithSchemas => format!("topic.prefix={prefix}\n"),
+            Format::FlatRow => format!("topic.prefix={prefix}\n{UNWRAP}"),
+            Format::Text | Format::Avro | Format::ExpandedAvro => format!(
+                "topic.prefix=bench\n{ROUTER}\
+                 transforms.outbox.route.topic.replacement={prefix}.${{routedByValue}}\n"
+            ),
+        }
+    }
+
     /// Returns the worker's converter settings for outboxd and tuned Debezium.
     fn converters(&self) -> String {
         if self.format == Format::Text {
             return format!(
                 "key.converter={STRING_CONVERTER}\nvalue.converter={STRING_CONVERTER}\n"
+            );
+        }
+        if !self.format.has_router() {
+            let has_schemas = self.format == Format::EnvelopeWithSchemas;
+            return format!(
+                "key.converter={JSON_CONVERTER}\nkey.converter.schemas.enable={has_schemas}\n\
+                 value.converter={JSON_CONVERTER}\nvalue.converter.schemas.enable={has_schemas}\n"
             );
         }
         let registry = SchemaRegistry::shared();
@@ -150,6 +170,10 @@ transforms.outbox.type=io.debezium.transforms.outbox.EventRouter
 transforms.outbox.table.field.event.key=aggregate_id
 transforms.outbox.route.by.field=aggregate_type
 transforms.outbox.table.fields.additional.placement=type:header:eventType
+";
+const UNWRAP: &str = "\
+transforms=unwrap
+transforms.unwrap.type=io.debezium.transforms.ExtractNewRecordState
 ";
 const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
 const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
@@ -201,13 +225,9 @@ table.include.list=public.outbox
             spec.slot,
         );
         let mut text = format!(
-            "name=outbox
-{}topic.prefix=bench
-tombstones.on.delete=false
-transforms.outbox.route.topic.replacement={}.${{routedByValue}}
-{ROUTER}",
+            "name=outbox\n{}tombstones.on.delete=false\n{}",
             spec.other_source.as_ref().unwrap_or(&postgres),
-            spec.prefix,
+            spec.routing(),
         );
         if spec.format == Format::ExpandedAvro {
             text += "transforms.outbox.table.expand.json.payload=true\n";

@@ -47,7 +47,9 @@ pub async fn measure(testbed: &Testbed, options: &BenchOptions, report: &mut Rep
             // Warm up the broker's JIT compiler, so that the first contender is not penalised.
             let link = testbed.main_link();
             for _ in 0..3 {
-                run_baseline(&backlog, link, Contender::Producer).await;
+                if shape.format.has_router() {
+                    run_baseline(&backlog, link, Contender::Producer).await;
+                }
                 run_relay(&backlog, link, Contender::Outboxd).await;
             }
             if contenders
@@ -76,6 +78,10 @@ pub async fn measure(testbed: &Testbed, options: &BenchOptions, report: &mut Rep
 fn select_contenders(shape: BacklogShape) -> Vec<Contender> {
     if shape.name == LARGE_BACKLOG {
         return vec![Contender::Outboxd];
+    }
+    if !shape.format.has_router() {
+        // Another build can be a release that requires the router.
+        return vec![Contender::Outboxd, Contender::DebeziumTuned];
     }
     let mut contenders = vec![
         Contender::Outboxd,

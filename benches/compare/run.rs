@@ -4,7 +4,7 @@ use crate::backlog::Format;
 use crate::contender::{Goal, RelaySpec};
 use crate::network::Link;
 use crate::support::topic;
-use crate::testbed::{Testbed, Topics};
+use crate::testbed::{EVENT_TYPES, PARTITIONS, Testbed, Topics};
 
 pub struct BenchRun<'s> {
     pub testbed: &'s Testbed,
@@ -21,7 +21,7 @@ impl<'s> BenchRun<'s> {
 
     /// Like [`Self::begin`], but with this many single-partition topics, if a count is given.
     pub async fn with_topic_count(testbed: &'s Testbed, topic_count: Option<usize>) -> Self {
-        let prefix = format!("b{}", uuid::Uuid::new_v4().simple());
+        let prefix = generate_prefix();
         let topics = match topic_count {
             None => testbed.create_topics(&prefix).await,
             Some(count) => {
@@ -29,6 +29,19 @@ impl<'s> BenchRun<'s> {
                 testbed.create_named_topics(names.collect(), 1).await
             }
         };
+        Self::new(testbed, prefix, topics)
+    }
+
+    /// Like [`Self::begin`], but with the table's own topic, which has all the usual partitions.
+    pub async fn with_table_topic(testbed: &'s Testbed) -> Self {
+        let prefix = generate_prefix();
+        let names = vec![format!("{prefix}.public.outbox")];
+        let partitions = PARTITIONS * EVENT_TYPES.len() as i32;
+        let topics = testbed.create_named_topics(names, partitions).await;
+        Self::new(testbed, prefix, topics)
+    }
+
+    fn new(testbed: &'s Testbed, prefix: String, topics: Topics) -> Self {
         Self {
             testbed,
             slot: format!("turn_{prefix}"),
@@ -65,4 +78,8 @@ impl<'s> BenchRun<'s> {
         let worker_topics = format!("{}-", self.prefix);
         topic::delete_with_prefix(&self.testbed.kafka.address(), &worker_topics).await;
     }
+}
+
+fn generate_prefix() -> String {
+    format!("b{}", uuid::Uuid::new_v4().simple())
 }
