@@ -68,7 +68,7 @@ golden: ## compares output byte for byte with recordings of Debezium; CASE=name 
 	dev/install kafka registry mysql mariadb 17
 	OUTBOXD_GOLDEN_CASE="$(CASE)" dev/with-services cargo test --features failpoints --test it -- log::golden:: mysql::golden:: --nocapture
 
-cutover: ## tests switching from Debezium to outboxd and back under load, also with Avro and exactly once, and prints the results
+cutover: ## tests switching from Debezium to outboxd and back under load, also with Avro, exactly once, and updates and deletes, and prints the results
 	dev/install converter registry 17
 	dev/with-services cargo test --features failpoints --test it -- log::cutover:: exactly_once::adopt:: --nocapture
 

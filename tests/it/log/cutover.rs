@@ -1,6 +1,7 @@
 //! Cutover from a real Debezium to outboxd and back, under load and with the same configuration.
 
 mod avro;
+mod changes;
 
 use std::collections::{HashMap, HashSet};
 
