@@ -12,6 +12,7 @@ mod column;
 pub(crate) mod comparison;
 mod data;
 mod decimal;
+mod digits;
 mod encoder;
 mod expand;
 pub mod heartbeat;
@@ -21,6 +22,7 @@ mod json;
 mod literal;
 mod neutral_text;
 mod placeholder;
+mod prepared;
 mod registered;
 mod schema;
 mod text;
@@ -36,12 +38,14 @@ pub use column::{
 };
 pub use data::Data;
 pub use decimal::Decimal;
+pub(crate) use digits::push_integer;
 pub use encoder::{ConvertError, Encoder, Piece};
 pub(crate) use expand::STACK_BYTES;
 pub use expand::{EmptyArrays, Expansion, ExpansionError, NullMembers};
 pub use literal::literal;
 pub(crate) use neutral_text::to_neutral_text;
 pub(crate) use placeholder::Placeholder;
+pub(crate) use prepared::PreparedJson;
 pub use schema::{Field, Kind, Schema};
 pub(crate) use written_time::parse_written_time;
 
@@ -319,6 +323,45 @@ impl Converter {
             }
         }
         Ok(true)
+    }
+
+    /// Appends a value that has no schema, and consists of maps and scalars.
+    pub(crate) fn write_schemaless(
+        &self,
+        data: &Data,
+        out: &mut Vec<u8>,
+    ) -> Result<(), ConvertError> {
+        // Scalars and nulls are written alike under any optional schema.
+        let mut schema = Schema::optional(Kind::String);
+        for _ in 0..data.map_depth() {
+            schema = Schema::optional(Kind::Map(Schema::text().into(), schema.into()));
+        }
+
+        let Some(style) = self.json_style(&schema).filter(|_| self.has_schemas()) else {
+            return self.write(Some(&schema), data, out).map(drop);
+        };
+        out.extend_from_slice(br#"{"schema":null,"payload":"#);
+        json::push_data(out, &schema, data, style)?;
+        out.extend_from_slice(json::ENVELOPE_END);
+        Ok(())
+    }
+
+    /// Returns the options of the JsonConverter that writes this schema's values, if one does.
+    fn json_style(&self, schema: &Schema) -> Option<json::JsonStyle> {
+        match self {
+            &Self::Json {
+                decimal,
+                replace_nulls,
+                ..
+            } => Some(json::JsonStyle {
+                decimal,
+                replace_nulls,
+            }),
+            Self::BinaryData { delegate } if schema.kind != Kind::Bytes => {
+                delegate.as_ref()?.json_style(schema)
+            }
+            _ => None,
+        }
     }
 }
 

@@ -16,6 +16,7 @@
 
 mod address;
 pub(crate) mod avro;
+mod change;
 mod columns;
 mod computed;
 mod envelope;
@@ -28,6 +29,7 @@ mod message_id;
 mod numeric;
 mod omission;
 mod outbox_table;
+mod part_writer;
 mod payload;
 mod placeholders;
 mod position;

@@ -3,6 +3,7 @@
 //! Follows `PostgresValueConverter` in Debezium's PostgreSQL connector.
 
 mod array;
+mod captured;
 mod decimal;
 mod default;
 mod misc;
@@ -16,7 +17,7 @@ pub use modes::{BinaryMode, DecimalMode, HstoreMode, IntervalMode, Modes, TimeMo
 use super::avro::AvroError;
 use super::bytes::decode_bytea;
 use super::{ConvertError, Converter, Data, Kind, Schema};
-use crate::model::{ColumnType, TypeName, TypeOid, TypeVariant, UserType};
+use crate::model::{ColumnType, MatchError, TypeName, TypeOid, TypeVariant, UserType};
 
 const JSON_SCHEMA_NAME: &str = "io.debezium.data.Json";
 
@@ -65,6 +66,16 @@ impl UnsupportedType {
     pub(crate) fn in_avro(error: AvroError) -> Self {
         Self(TypeProblem::Avro(error))
     }
+
+    /// Creates the error for a column whose name could not be matched against an option.
+    pub(crate) fn unmatched(option: &'static str, error: &MatchError) -> Self {
+        Self(TypeProblem::Unmatched(option, error.to_string()))
+    }
+
+    /// Creates the error for a column whose adjusted name is also that of another.
+    pub(crate) fn duplicate_field(name: &str) -> Self {
+        Self(TypeProblem::DuplicateField(name.to_owned()))
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -76,6 +87,23 @@ enum TypeProblem {
     NoSchema(String),
     #[error("columns of type {0} are not supported; store the value as text or JSON")]
     NoConversion(String),
+    #[error(
+        "Debezium's change events have columns of type {0}, which outboxd cannot send; if no consumer \
+         reads the column, leave it out with column.exclude.list"
+    )]
+    NotReproduced(String),
+    #[error(
+        "include.unknown.datatypes=true makes Debezium send this column's type, which outboxd cannot; if \
+         no consumer reads the column, leave it out with column.exclude.list"
+    )]
+    IncludedUnknown,
+    #[error("could not match {0}: {1}")]
+    Unmatched(&'static str, String),
+    #[error(
+        "field.name.adjustment.mode gives another column the name {0} too; leave one of them out with \
+         column.exclude.list"
+    )]
+    DuplicateField(String),
     #[error(transparent)]
     Avro(AvroError),
     #[error("{option} requires a column of type {types}")]

@@ -34,6 +34,15 @@ impl Data {
     pub const fn is_null(&self) -> bool {
         matches!(self, Self::Null)
     }
+
+    /// Returns the number of levels of maps within maps.
+    pub(super) fn map_depth(&self) -> usize {
+        let Self::Map(entries) = self else {
+            return 0;
+        };
+        let depths = entries.iter().map(|(_, value)| value.map_depth());
+        1 + depths.max().unwrap_or(0)
+    }
 }
 
 impl From<&str> for Data {

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-use super::{ConvertError, Data, Decimal, DecimalFormat, Kind, Schema, java_float};
+use super::{ConvertError, Data, Decimal, DecimalFormat, Kind, Schema, java_float, push_integer};
 
 /// The suffix that follows the value when schemas are enabled.
 pub(super) const ENVELOPE_END: &[u8] = b"}";
@@ -109,12 +109,9 @@ pub(super) fn push_data(
             _ if schema.optional => out.extend_from_slice(b"null"),
             _ => return Err(ConvertError::NullInRequired),
         },
-        (_, Data::Boolean(value)) => {
-            let _ = write!(out, "{value}");
-        }
-        (_, Data::Integer(value)) => {
-            let _ = write!(out, "{value}");
-        }
+        (_, Data::Boolean(true)) => out.extend_from_slice(b"true"),
+        (_, Data::Boolean(false)) => out.extend_from_slice(b"false"),
+        (_, Data::Integer(value)) => push_integer(out, *value),
         (_, Data::Float32(value)) => push_float(out, &java_float::format_float(*value)),
         (_, Data::Float64(value)) => push_float(out, &java_float::format_double(*value)),
         (_, Data::Decimal(value)) => push_decimal(out, value, style.decimal),

@@ -304,6 +304,22 @@ impl AvroSerializer {
         Ok(())
     }
 
+    /// Like [`Self::set_data`], for a caller that keeps the Avro form of `schema` in `derived`.
+    pub(super) fn set_recurring_data(
+        &mut self,
+        schema: &Schema,
+        data: &Data,
+        derived: &mut Option<Arc<AvroSchema>>,
+    ) -> Result<(), AvroError> {
+        if derived.is_none() || self.selects_schema() {
+            self.set_data(schema, data)?;
+            derived.clone_from(&self.schema);
+        } else if self.encoder.push_body(schema, data, &mut self.body)? {
+            self.schema.clone_from(derived);
+        }
+        Ok(())
+    }
+
     fn write_framed(
         &mut self,
         ids: &mut SchemaIds,

@@ -139,7 +139,7 @@ impl<'t> TableColumns<'t> {
         index >= self.relation.columns.len()
     }
 
-    fn described(self, index: usize) -> Result<&'t model::Column, TableProblem> {
+    pub(super) fn described(self, index: usize) -> Result<&'t model::Column, TableProblem> {
         self.relation.columns.get(index).ok_or(TableProblem::Shape)
     }
 }

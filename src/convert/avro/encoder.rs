@@ -120,11 +120,21 @@ impl DataEncoder {
         data: &Data,
         out: &mut Vec<u8>,
     ) -> Result<Option<Arc<AvroSchema>>, AvroError> {
-        let layout = Layout::root(schema, self.options.flavour);
-        if !push_unless_null(out, schema, layout, data)? {
+        if !self.push_body(schema, data, out)? {
             return Ok(None);
         }
         self.derive(schema).map(Some)
+    }
+
+    /// Like [`Self::encode`], without the schema. Returns `false` for a Kafka null.
+    pub(crate) fn push_body(
+        &self,
+        schema: &Schema,
+        data: &Data,
+        out: &mut Vec<u8>,
+    ) -> Result<bool, AvroError> {
+        let layout = Layout::root(schema, self.options.flavour);
+        push_unless_null(out, schema, layout, data)
     }
 
     /// Returns the Avro schema for the values of `schema`.

@@ -11,6 +11,11 @@ use crate::model::{ColumnType, ComputedValue, TypeOid};
 #[derive(Debug, Clone, Default)]
 pub struct TableFacts {
     columns: HashMap<String, ColumnFacts>,
+    /// The columns of a PostgreSQL table's primary key, in the key's order.
+    pub(crate) primary_key: Vec<String>,
+    /// Without a primary key, the columns of the unique index that Debezium uses in its place. The
+    /// index can be partial and allow NULL, so they need not identify a row.
+    pub(crate) unique_key: Vec<String>,
     /// The default expressions as `pg_get_expr` prints them, by column name.
     pub(crate) defaults: HashMap<String, String>,
     /// The schema defaults that the source has derived itself, in text format, by column name.
@@ -89,10 +94,11 @@ pub struct ColumnFacts {
 
 impl FromIterator<(String, ColumnFacts)> for TableFacts {
     fn from_iter<I: IntoIterator<Item = (String, ColumnFacts)>>(columns: I) -> Self {
-        Self {
-            columns: columns.into_iter().collect(),
-            ..Self::default()
+        let mut facts = Self::default();
+        for (name, column) in columns {
+            facts.insert(name, column);
         }
+        facts
     }
 }
 
@@ -125,7 +131,11 @@ impl TableFacts {
         self.columns.is_empty()
     }
 
+    /// Adds a column. Those of the primary key must be added in the key's order.
     pub(crate) fn insert(&mut self, name: String, column: ColumnFacts) {
+        if column.in_primary_key && !self.primary_key.contains(&name) {
+            self.primary_key.push(name.clone());
+        }
         self.columns.insert(name, column);
     }
 }

@@ -37,7 +37,11 @@ impl SourceTopics {
             return format!("{prefix}.{table}");
         };
         let database = database.read();
-        let name = format!("{prefix}.{database}.{table}");
+        Self::sanitise(&format!("{prefix}.{database}.{table}"))
+    }
+
+    /// Makes a name valid for a topic, as Debezium does.
+    pub(crate) fn sanitise(name: &str) -> String {
         let is_valid = |c: &char| c.is_ascii_alphanumeric() || ".-".contains(*c);
         let sanitise = |unit: u16| char::from_u32(unit.into()).filter(is_valid).unwrap_or('_');
         name.encode_utf16().map(sanitise).take(MAX_LENGTH).collect()

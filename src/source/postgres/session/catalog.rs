@@ -13,17 +13,26 @@ use crate::source::postgres::{Database, SourceError};
 
 /// Selects the columns of several tables. `pg_get_expr` locks the table that it is given, so it is
 /// given one only for a generated column, whose expression refers to other columns.
+///
+/// The rows are in the order of the table's key. Without a primary key, Debezium takes the first
+/// unique index that its JDBC driver lists, unless it has expressions.
 const COLUMNS_QUERY: &str = "
 SELECT a.attrelid, a.attname, a.atttypid, a.atttypmod, a.attnotnull OR t.typnotnull,
        a.attnum = ANY (coalesce(k.conkey, '{}')) AS in_primary_key,
        CASE a.attgenerated WHEN '' THEN pg_catalog.pg_get_expr(d.adbin, 0)
                            WHEN 's' THEN pg_catalog.pg_get_expr(d.adbin, d.adrelid) END,
-       a.attgenerated <> '', t.typtype = 'd'
+       a.attgenerated <> '', t.typtype = 'd',
+       pg_catalog.array_position(coalesce(k.conkey, (
+           SELECT i.indkey::int2[] FROM pg_catalog.pg_index i
+           JOIN pg_catalog.pg_class c ON c.oid = i.indexrelid
+           WHERE i.indrelid = a.attrelid AND i.indisunique AND i.indexprs IS NULL
+           ORDER BY i.indisclustered DESC, c.relname LIMIT 1)), a.attnum) AS key_position
 FROM pg_catalog.pg_attribute a
 JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
 LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
 LEFT JOIN pg_catalog.pg_constraint k ON k.conrelid = a.attrelid AND k.contype = 'p'
-WHERE a.attrelid = ANY ($1) AND a.attnum > 0 AND NOT a.attisdropped";
+WHERE a.attrelid = ANY ($1) AND a.attnum > 0 AND NOT a.attisdropped
+ORDER BY key_position";
 
 impl Database {
     /// Reads the metadata of a table's columns.
@@ -70,6 +79,9 @@ impl Database {
                 in_primary_key: row.get(5),
                 constant_default: default.filter(|_| !is_generated).and_then(parse_constant),
             };
+            if !column.in_primary_key && row.get::<_, Option<i32>>(9).is_some() {
+                table.unique_key.push(name.clone());
+            }
             table.insert(name, column);
         }
         Ok(tables)
