@@ -42,6 +42,7 @@ pub(crate) use digits::push_integer;
 pub use encoder::{ConvertError, Encoder, Piece};
 pub(crate) use expand::STACK_BYTES;
 pub use expand::{EmptyArrays, Expansion, ExpansionError, NullMembers};
+pub(crate) use java_hash::sort_like_sized_hash_map;
 pub use literal::literal;
 pub(crate) use neutral_text::to_neutral_text;
 pub(crate) use placeholder::Placeholder;

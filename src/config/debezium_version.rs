@@ -20,7 +20,7 @@ fn find(reader: &ConfigReader<'_>) -> Option<DebeziumVersion> {
 
     // Only the option changes the records of a connector with the event router.
     let mut entries = reader.raw().iter();
-    let has_router = entries.any(|(_, entry)| entry.text().trim().ends_with(".EventRouter"));
+    let has_router = entries.any(|(_, entry)| entry.text().trim().ends_with("EventRouter"));
     (has_version_1_names(reader) && !has_router).then_some(DebeziumVersion::OLDEST)
 }
 

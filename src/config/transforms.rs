@@ -2,6 +2,7 @@
 
 pub(super) mod aliases;
 mod conditions;
+mod reshape;
 
 use std::collections::HashMap;
 use std::sync::Arc;

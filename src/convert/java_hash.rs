@@ -8,13 +8,22 @@
 /// In a table of 64 or more buckets, Java converts a bucket with eight or more entries to a tree.
 /// That order is not reproduced; it only arises when keys collide.
 pub(super) fn sort_like_hash_map<T>(items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> {
-    let mut capacity: u32 = 16;
-    while items.len() > capacity as usize / 4 * 3 {
+    sort_like_sized_hash_map(items, 16, key)
+}
+
+/// Like [`sort_like_hash_map`], for a map that was created with this capacity.
+pub(crate) fn sort_like_sized_hash_map<T>(
+    items: Vec<T>,
+    capacity: usize,
+    key: impl Fn(&T) -> &str,
+) -> Vec<T> {
+    let mut capacity = capacity.next_power_of_two();
+    while items.len() > capacity * 3 / 4 {
         capacity *= 2;
     }
     let bucket = |item: &T| {
         let hash = hash_code(key(item));
-        (hash ^ hash >> 16) & (capacity - 1)
+        (hash ^ hash >> 16) as usize & (capacity - 1)
     };
     let mut items = items;
     items.sort_by_key(bucket);

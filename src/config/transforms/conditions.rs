@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use super::aliases::read_aliases;
+use super::reshape::canonical_class;
 use crate::config::reader::ConfigReader;
 use crate::model::{Case, JavaPattern};
 use crate::router::{Condition, Predicate};
@@ -23,7 +24,7 @@ pub(super) fn predicates(
         let remedy =
             format!("set {class_key}={TOPIC_NAME_MATCHES}, HasHeaderKey or RecordIsTombstone");
         let class = reader.required(&class_key, &remedy);
-        let (predicate, keys): (_, &'static [&'static str]) = match class {
+        let (predicate, keys): (_, &'static [&'static str]) = match class.map(canonical_class) {
             Some(TOPIC_NAME_MATCHES) => {
                 let key = format!("predicates.{alias}.pattern");
                 let remedy = "specify a Java regular expression that matches the whole topic name";
