@@ -41,6 +41,7 @@ mod tables;
 mod tests;
 mod trace;
 mod transform;
+mod wanted;
 
 use std::sync::Arc;
 
@@ -233,7 +234,7 @@ impl EventTranslator {
         event: &'a Event<'_>,
         position: Position,
     ) -> Result<Option<TranslatedRecord<'a>>, TranslationFailure> {
-        self.start_event(event);
+        self.start_event(event, position);
 
         let mut encoded = match event {
             Event::Row(row) => {
@@ -305,7 +306,7 @@ impl EventTranslator {
     }
 
     /// Discards the previous record, and reads what is derived from the event before its conversion.
-    fn start_event(&mut self, event: &Event<'_>) {
+    fn start_event(&mut self, event: &Event<'_>, position: Position) {
         if self.state.avro.is_enabled() {
             self.state.avro.clear();
         }
@@ -317,7 +318,7 @@ impl EventTranslator {
         }
         self.state.properties.clear();
 
-        self.set_digest(event);
+        self.set_digest(event, position);
         if self.is_tracing() {
             self.read_trace(event);
         }

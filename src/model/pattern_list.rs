@@ -187,6 +187,13 @@ impl PatternList {
         Ok(false)
     }
 
+    /// Returns the index of the first pattern that is known to match.
+    pub(crate) fn position(&self, name: &str) -> Option<usize> {
+        self.patterns
+            .iter()
+            .position(|pattern| matches!(pattern.matches(name), Ok(true)))
+    }
+
     /// Returns the source text of the patterns that match none of `names`.
     ///
     /// # Errors

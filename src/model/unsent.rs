@@ -21,6 +21,8 @@ pub(crate) enum UnsentReason {
     OtherMessage,
     /// It is an update of an outbox row.
     Update,
+    /// It is an update or a delete that the settings leave out.
+    SkippedOperation,
     /// A transform drops it.
     Transform,
     /// Its value is null, and the sink omits such records.
@@ -40,7 +42,7 @@ pub(crate) enum UnsentReason {
 
 impl UnsentReason {
     /// Each reason with its label.
-    pub(crate) const LABELS: [(Self, &str); 16] = [
+    pub(crate) const LABELS: [(Self, &str); 17] = [
         (Self::AlreadySent, "already_sent"),
         (Self::KafkaPosition, "kafka_position"),
         (Self::DebeziumOffset, "debezium_offset"),
@@ -50,6 +52,7 @@ impl UnsentReason {
         (Self::IgnoredTable, "ignored_table"),
         (Self::OtherMessage, "other_message"),
         (Self::Update, "update"),
+        (Self::SkippedOperation, "skipped_operation"),
         (Self::Transform, "transform"),
         (Self::NullValue, "null_value"),
         (Self::NotInSnapshot, "not_in_snapshot"),

@@ -42,6 +42,7 @@ mod backfill;
 mod cluster;
 mod conversion;
 mod coverage;
+mod cursor;
 mod disconnect;
 mod events;
 mod failover;

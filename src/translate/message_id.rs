@@ -6,9 +6,9 @@ use std::time::Instant;
 
 use openssl::sha::Sha256;
 
-use super::{Event, EventTranslator};
+use super::{ChangePart, Event, EventRow, EventTranslator, Operation, Position};
 use crate::model::finding::Finding;
-use crate::model::{Header, Outbox, RateLimit, Relation, TopicName, TypeOid, advice};
+use crate::model::{Header, Outbox, RateLimit, Relation, TopicName, TypeOid, Value, advice};
 use crate::router::{ID_HEADER, MessageId};
 
 /// At least this many IDs are remembered, and at most twice as many, which takes about 2 MB.
@@ -21,6 +21,8 @@ pub(super) struct MessageIds {
     salt: String,
     /// The digest of the current event, as a UUID.
     digest: [u8; uuid::fmt::Hyphenated::LENGTH],
+    /// Whether other records can have the current one's event ID, so that it needs the digest.
+    shares_event_id: bool,
     recent: RecentIds,
     log_limit: RateLimit,
 }
@@ -31,6 +33,7 @@ impl MessageIds {
             source,
             salt: topic_prefix.to_owned(),
             digest: [0; _],
+            shares_event_id: false,
             recent: RecentIds::default(),
             log_limit: RateLimit::default(),
         }
@@ -39,7 +42,7 @@ impl MessageIds {
     /// Returns the current event's message ID. If the event ID is the message ID,
     /// returns `None`, and warns if another event recently had the same.
     pub(super) fn current(&mut self, topic: &TopicName, headers: &[Header<'_>]) -> Option<&[u8]> {
-        if self.source == MessageId::Digest {
+        if self.source == MessageId::Digest || self.shares_event_id {
             return Some(&self.digest);
         }
         let id = headers.iter().find(|it| it.name == ID_HEADER)?.value?;
@@ -55,6 +58,50 @@ impl MessageIds {
             );
         }
         None
+    }
+
+    fn set_digest<'p>(&mut self, parts: impl Iterator<Item = &'p [u8]>) {
+        let mut hasher = Sha256::new();
+        let mut add = |part: &[u8]| {
+            hasher.update(&(part.len() as u64).to_be_bytes());
+            hasher.update(part);
+        };
+        add(self.salt.as_bytes());
+        parts.for_each(add);
+
+        let bytes = hasher.finish().first_chunk().copied().unwrap_or_default();
+        let digest = uuid::Builder::from_custom_bytes(bytes).into_uuid();
+        digest.hyphenated().encode_lower(&mut self.digest);
+    }
+
+    /// Computes the digest of a record without the router. It includes the position, because a row
+    /// can return to an earlier state, and the values, because a restore reuses positions.
+    fn set_change(&mut self, table: &str, change: &EventRow<'_>, position: Position) {
+        self.shares_event_id =
+            self.source != MessageId::Event || change.operation != Operation::Insert;
+
+        let part = match change.part {
+            ChangePart::Delete => 1,
+            ChangePart::Tombstone => 2,
+            ChangePart::NewRow => 3,
+        };
+        let place = [
+            position.commit_lsn().offset(),
+            position.lsn.offset(),
+            position.sequence,
+            part,
+        ]
+        .map(u64::to_be_bytes);
+        let values = (0..change.row.len()).map(|column| match change.row.get(column) {
+            Some(Value::Text(text)) => text,
+            // PostgreSQL's text has no zero bytes.
+            _ => b"\0".as_slice(),
+        });
+        self.set_digest(
+            [table.as_bytes(), place.as_flattened()]
+                .into_iter()
+                .chain(values),
+        );
     }
 }
 
@@ -92,6 +139,10 @@ impl EventTranslator {
     pub(crate) fn check_message_ids(&self, relation: &Relation) -> Option<Finding> {
         let ids = self.addressing.message_ids.as_ref();
         ids.filter(|ids| ids.source == MessageId::Default)?;
+        if self.settings.selection.is_unrouted(&relation.table) {
+            return None;
+        }
+
         let plan = self.router.plan(relation).ok()?;
         let column = relation.columns.get(plan.id_column())?;
         let numbers = [
@@ -114,10 +165,17 @@ impl EventTranslator {
 
     /// Computes the digest of the event that is about to be translated. Consumers deduplicate by
     /// it, so its definition must not change between releases.
-    pub(super) fn set_digest(&mut self, event: &Event<'_>) {
-        let Some(ids) = &self.addressing.message_ids else {
+    pub(super) fn set_digest(&mut self, event: &Event<'_>, position: Position) {
+        let Some(ids) = &mut self.addressing.message_ids else {
             return;
         };
+        if let Event::Row(change) = event
+            && let Some(table) = self.tables.unrouted(change.relation)
+        {
+            return ids.set_change(&table.name.to_string(), change, position);
+        }
+        ids.shares_event_id = false;
+
         let Some((id, outbox)) = self.identify(event) else {
             return;
         };
@@ -126,17 +184,10 @@ impl EventTranslator {
             Outbox::Messages { prefix } => prefix.to_string(),
         };
         let (key, payload) = self.raw_key_and_payload(event);
-        let mut hasher = Sha256::new();
-        let names = [&ids.salt, &origin, &id].map(|text| text.as_bytes());
+        let names = [&origin, &id].map(|text| text.as_bytes());
         let content = [key.as_deref(), payload.as_deref()].map(Option::unwrap_or_default);
-        for part in names.into_iter().chain(content) {
-            hasher.update(&(part.len() as u64).to_be_bytes());
-            hasher.update(part);
-        }
-        let bytes = hasher.finish().first_chunk().copied().unwrap_or_default();
-        let digest = uuid::Builder::from_custom_bytes(bytes).into_uuid();
         if let Some(ids) = &mut self.addressing.message_ids {
-            digest.hyphenated().encode_lower(&mut ids.digest);
+            ids.set_digest(names.into_iter().chain(content));
         }
     }
 }
@@ -144,6 +195,44 @@ impl EventTranslator {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::{Lsn, RelationId, Row};
+
+    #[test]
+    fn each_record_of_each_change_has_a_lasting_id_of_its_own() {
+        let topic = TopicName::new("orders").unwrap();
+        let headers = [Header {
+            name: ID_HEADER,
+            value: Some(b"7"),
+        }];
+        let records = [
+            (16, 0, ChangePart::Delete, "7"),
+            (16, 0, ChangePart::Tombstone, "7"),
+            (16, 0, ChangePart::NewRow, "7"),
+            (16, 1, ChangePart::NewRow, "7"),
+            (32, 0, ChangePart::NewRow, "7"),
+            (32, 0, ChangePart::NewRow, "8"),
+        ];
+
+        for source in [MessageId::Default, MessageId::Event, MessageId::Digest] {
+            let to_id = |(lsn, sequence, part, text): (u64, u64, ChangePart, &str)| {
+                let row = Row::new([Value::Text(text.as_bytes())]);
+                let change = EventRow {
+                    part,
+                    ..EventRow::updated(RelationId(1), None, row)
+                };
+                let mut ids = MessageIds::new(source, "shop");
+                ids.set_change(
+                    "outbox",
+                    &change,
+                    Position::in_snapshot(Lsn::new(lsn), sequence),
+                );
+                ids.current(&topic, &headers).unwrap().to_vec()
+            };
+            let ids = records.map(to_id);
+            assert_eq!(ids, records.map(to_id));
+            assert_eq!(std::collections::BTreeSet::from(ids).len(), records.len());
+        }
+    }
 
     #[test]
     fn only_another_event_with_a_recent_id_for_the_same_topic_conflicts() {

@@ -144,6 +144,14 @@ impl TableFilter {
         format!("{}\n{}", self.schemas.signature(), self.list.signature())
     }
 
+    /// Returns the index of the first entry of the include list that matches the table.
+    pub(crate) fn position(&self, table: &TableName) -> Option<usize> {
+        match &self.list {
+            NameFilter::Include(patterns) => patterns.position(&table.to_string()),
+            NameFilter::All | NameFilter::Exclude(_) => None,
+        }
+    }
+
     /// Returns whether the filter is based on an include list.
     pub fn has_include_list(&self) -> bool {
         matches!(self.list, NameFilter::Include(_))

@@ -414,6 +414,11 @@ impl TableSelection {
         Ok(unmatched)
     }
 
+    /// See [`TableFilter::position`].
+    pub(crate) fn position(&self, table: &TableName) -> Option<usize> {
+        self.lists.position(table)
+    }
+
     /// Returns whether the selection is based on an include list.
     pub fn has_include_list(&self) -> bool {
         self.lists.has_include_list()

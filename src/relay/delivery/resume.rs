@@ -47,6 +47,8 @@ pub(crate) struct ResumeHistory {
     system: Option<SystemIdentity>,
     /// The highest position received so far.
     received: Checkpoint,
+    /// The positions between which no transaction is missing, once [`Self::restart_at`] has set one.
+    unbroken: Option<(Lsn, Lsn)>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -134,6 +136,27 @@ impl ResumeHistory {
 
         self.furthest = None;
         self.received = Checkpoint::None;
+        self.unbroken = self
+            .unbroken
+            .map(|(first, last)| (first, last.min(wal_end)));
+    }
+
+    /// Returns whether the history has every transaction that was sent after this position.
+    pub(super) fn is_complete_from(&self, start: Lsn) -> bool {
+        self.unbroken
+            .is_some_and(|(first, last)| (first..=last).contains(&start))
+    }
+
+    /// Forgets what was sent, before a stream that starts at this position.
+    pub(super) fn restart_at(&mut self, start: Lsn) {
+        self.completed.clear();
+        self.interrupted = None;
+        self.unbroken = Some((start, start));
+
+        // Otherwise a rewind would take the rows before these as sent.
+        for (_, position) in &mut self.in_flight {
+            position.row = 0;
+        }
     }
 
     /// Returns where the server's WAL ended when the last connection began.
@@ -144,6 +167,9 @@ impl ResumeHistory {
     /// Records a position received in a COMMIT or a keepalive.
     pub(crate) fn on_received(&mut self, position: Checkpoint) {
         self.received = self.received.max(position);
+        if let Some((_, last)) = &mut self.unbroken {
+            *last = position.lsn().max(*last);
+        }
 
         // If the server has passed the interrupted transaction's commit without resending it, the
         // slot must have been advanced.
@@ -264,11 +290,21 @@ impl ResumeHistory {
             .take_if(|interrupted| interrupted.transaction == current.transaction);
 
         // A transaction that is resent after being evicted must not evict newer ones.
-        if self.capacity > 0 && current.rows > 0 && self.is_newest(&current.transaction) {
-            if self.completed.len() == self.capacity {
-                self.completed.pop_front();
+        if current.rows > 0 && self.is_newest(&current.transaction) {
+            self.remember(current.transaction);
+        }
+    }
+
+    /// Adds a completed transaction, in place of the oldest if the history is full.
+    fn remember(&mut self, transaction: Transaction) {
+        if self.completed.len() == self.capacity {
+            let evicted = self.completed.pop_front().unwrap_or(transaction);
+            if let Some((first, _)) = &mut self.unbroken {
+                *first = evicted.commit.lsn().next();
             }
-            self.completed.push_back(current.transaction);
+        }
+        if self.capacity > 0 {
+            self.completed.push_back(transaction);
         }
     }
 

@@ -1,7 +1,8 @@
 //! The connections, transactions and rows of the source, as a delivery tracks them.
 //!
 //! A loop calls `begin`, then `mark_handled` after each row, whether or not it sent a record, and
-//! then `commit`. A row's position is the number of rows before it, so none may be left out.
+//! then `commit`. A row's position is the number of rows before it, so none may be left out. A change
+//! that can have several records counts as that many rows.
 
 use std::time::Duration;
 
@@ -30,6 +31,15 @@ impl Delivery {
     /// Records the slot's position at the start of a stream. To confirm it again is no progress.
     pub(crate) fn on_stream_start(&mut self, start: Lsn) {
         self.high_water.confirm(Checkpoint::Wal(start));
+    }
+
+    /// Makes a stream that starts at `start` repeat everything, unless it will repeat nothing. If a
+    /// row's older change were sent again and a newer one were not, its key would end on the older.
+    pub(crate) fn avoid_partial_repeat(&mut self, start: Lsn, had_other_reader: bool) {
+        if had_other_reader || !self.resume.is_complete_from(start) {
+            self.resume.restart_at(start);
+            self.window.forget_positions();
+        }
     }
 
     /// Records the loss of the connection. Unconfirmed events are resent on the next one.
@@ -105,13 +115,6 @@ impl Delivery {
     /// Marks the current row message as handled, whether or not a record was sent for it.
     pub(crate) fn mark_handled(&mut self) {
         self.resume.mark_handled();
-    }
-
-    /// Returns the number of row messages handled in the open transaction.
-    pub(crate) fn rows_handled(&self) -> u64 {
-        self.resume
-            .row_position()
-            .map_or(0, |position| position.row)
     }
 
     /// Returns whether stopping now would interrupt a partly sent transaction and cause duplicates.

@@ -1,5 +1,6 @@
 //! Reads the rows of outbox tables as events.
 
+mod markers;
 mod send;
 
 use std::vec;
@@ -11,7 +12,7 @@ use crate::config::DeliveryOptions;
 use crate::model::{RelationId, TableName};
 use crate::relay::error::Failure;
 use crate::source::table::{FetchSize, RowSelection, StoredRow, Table, TableReader};
-use crate::translate::{Event, EventTranslator};
+use crate::translate::{Event, EventTranslator, SnapshotMarker};
 
 /// A predicate that selects events.
 pub(crate) type RowFilter = dyn Fn(&mut EventTranslator, &Event<'_>) -> bool + Send + Sync;
@@ -41,6 +42,7 @@ pub(crate) struct ScannedRow {
     row: StoredRow,
     /// The number of rows read before this one.
     number: u64,
+    marker: Option<SnapshotMarker>,
 }
 
 impl ScannedRow {
@@ -116,6 +118,7 @@ impl<'r> RowScan<'r> {
                 relation,
                 row,
                 number,
+                marker: None,
             }));
         }
     }

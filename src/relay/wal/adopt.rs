@@ -135,7 +135,10 @@ impl Handover {
             return Ok(());
         }
         let mut overlap = Overlap::new(stored);
-        peek(config, &mut |event| overlap.add(event.lsn, event.at)).await?;
+        peek(config, &mut |event| {
+            overlap.add(event.lsn, event.at, event.part)
+        })
+        .await?;
         self.adoption.repeats = Some(overlap.delivered);
         self.exactly_once_repeats = Some(overlap.exactly_once_repeats());
         if self.is_own_position && !self.is_confirmed {

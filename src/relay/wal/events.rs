@@ -1,35 +1,102 @@
 //! Extracts events from pgoutput messages.
 
+use super::cursor::StreamCursor;
+use crate::model::Row;
 use crate::relay::error::Failure;
 use crate::source::postgres::pgoutput::{Message, OldRow};
-use crate::translate::{Event, EventMessage, EventRow, EventTranslator};
+use crate::translate::{ChangePart, Event, EventMessage, EventRow, EventTranslator};
 
 /// The placeholder for an unchanged TOASTed value (`unavailable.value.placeholder`).
 const UNAVAILABLE_VALUE: &[u8] = b"__debezium_unavailable_value";
 
-/// Converts a message to a candidate event. Deletes and truncates are housekeeping and yield no
-/// event; publications that outboxd creates do not even publish them.
-pub(crate) fn event_from_message(message: Message<'_>) -> Option<Event<'_>> {
+/// Returns the records that a row message can have. They depend on the message alone, so that a
+/// position within it means the same under every configuration.
+pub(super) const fn parts(message: &Message<'_>) -> &'static [ChangePart] {
+    use ChangePart::{Delete, NewRow, Tombstone};
     match message {
-        Message::Insert { relation, row } => Some(Event::Row(EventRow::inserted(relation, row))),
-        // An update that changes the key is a new event, as if the old row had been deleted.
-        Message::Update { relation, old, new } => match old.map(|old| *old) {
-            Some(OldRow::Key(before)) => Some(Event::Row(EventRow::updated(
-                relation,
-                Some(before),
-                new.with_placeholder(UNAVAILABLE_VALUE),
-            ))),
-            Some(OldRow::Full(_)) | None => None,
-        },
-        Message::Logical(message) => Some(Event::Message(EventMessage {
-            prefix: message.prefix,
-            content: message.content,
-        })),
-        _ => None,
+        Message::Update { old: Some(_), .. } => &[Delete, Tombstone, NewRow],
+        Message::Delete { .. } => &[Delete, Tombstone],
+        _ => &[NewRow],
     }
 }
 
-/// Returns whether the message takes a number among the events of its transaction, from which
+/// Returns whether the message changes a row of a table that is sent without the router.
+pub(super) fn is_unrouted(translator: &EventTranslator, message: &Message<'_>) -> bool {
+    match message {
+        Message::Insert { relation, .. }
+        | Message::Update { relation, .. }
+        | Message::Delete { relation, .. } => translator.sends_changes(*relation),
+        _ => false,
+    }
+}
+
+/// Converts such a message to an event, of which [`select_part`] chooses the record.
+pub(super) fn change_from_message<'m>(
+    message: Message<'m>,
+    cursor: &StreamCursor,
+) -> Option<Event<'m>> {
+    let mut change = match message {
+        Message::Insert { relation, row } => EventRow::inserted(relation, row),
+        Message::Update { relation, old, new } => {
+            EventRow::updated(relation, old.map(|old| into_row(*old)), new)
+        }
+        Message::Delete { relation, old } => EventRow::deleted(relation, into_row(old)),
+        _ => return None,
+    };
+    change.origin = cursor.origin();
+    Some(Event::Row(change))
+}
+
+fn into_row(old: OldRow<'_>) -> Row<'_> {
+    let (OldRow::Key(row) | OldRow::Full(row)) = old;
+    row
+}
+
+/// Makes the event stand for one part of its change, and returns whether that has a record.
+pub(super) fn select_part(
+    event: &mut Event<'_>,
+    part: ChangePart,
+    translator: &EventTranslator,
+) -> bool {
+    let Event::Row(change) = event else {
+        return false;
+    };
+    change.part = part;
+    translator.has_record(change)
+}
+
+/// Converts any other message to a candidate event for the router. To the router, deletes and
+/// truncates are housekeeping.
+pub(super) fn event_from_message<'m>(
+    message: Message<'m>,
+    cursor: &StreamCursor,
+) -> Option<Event<'m>> {
+    let mut change = match message {
+        Message::Insert { relation, row } => EventRow::inserted(relation, row),
+        // An update that changes the key is a new event, as if the old row had been deleted.
+        Message::Update { relation, old, new } => {
+            let OldRow::Key(before) = *old? else {
+                return None;
+            };
+            EventRow::updated(
+                relation,
+                Some(before),
+                new.with_placeholder(UNAVAILABLE_VALUE),
+            )
+        }
+        Message::Logical(message) => {
+            return Some(Event::Message(EventMessage {
+                prefix: message.prefix,
+                content: message.content,
+            }));
+        }
+        _ => return None,
+    };
+    change.origin = cursor.origin();
+    Some(Event::Row(change))
+}
+
+/// Returns whether such a message takes a number among the events of its transaction, from which
 /// their positions are derived. Events that are not sent count too.
 pub(crate) fn is_counted(
     translator: &EventTranslator,

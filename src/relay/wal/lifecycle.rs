@@ -60,7 +60,7 @@ pub(in crate::relay) struct WalRelay<'c> {
     consecutive_timeouts: u32,
     /// Whether any attempt has started streaming.
     has_streamed: bool,
-    /// Whether any attempt has waited while another instance read the slot.
+    /// Whether an attempt since the last stream has waited while another instance read the slot.
     has_stood_by: bool,
     /// Whether the slot has been read since the last reset, which must then record its position.
     has_streamed_since_reset: bool,

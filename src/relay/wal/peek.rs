@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use self::changes::StreamDecoder;
+use super::cursor::StreamCursor;
 use super::relations::{SessionCatalog, UnappliedRelations};
 use crate::config::PostgresSettings;
 use crate::model::{ConfirmedLsn, Lsn};
@@ -21,7 +22,6 @@ use crate::source::postgres::{
     Database, Inbound, KnownOutboxes, ReplicationStream, SlotCopy, SourceError, SourceOptions,
     StreamEvent,
 };
-use crate::translate::Position;
 
 /// The idle time after which a keepalive is requested to check whether the stream has caught up.
 const KEEPALIVE_REQUEST_DELAY: Duration = Duration::from_millis(100);
@@ -33,6 +33,8 @@ pub(crate) struct PendingEvent {
     pub(crate) lsn: Lsn,
     /// The WAL position of the change itself.
     pub(crate) at: Lsn,
+    /// The part of the change, from 1.
+    pub(crate) part: u8,
     /// The event id as stored in the database.
     pub(crate) id: String,
     pub(crate) table: Option<String>,
@@ -86,7 +88,7 @@ pub(in crate::relay) async fn peek_copy(
             translator,
             outboxes,
             unapplied: UnappliedRelations::default(),
-            transaction: None,
+            cursor: StreamCursor::default(),
         },
     };
     reader.read_until(end, stream, inbound, on_event).await
@@ -116,16 +118,15 @@ impl SlotReader<'_> {
                         let catalog = SessionCatalog {
                             database: &self.database,
                             slot: &self.source.slot,
-                            transaction: self.changes.transaction.map(|it| it.begin.xid),
+                            transaction: self.changes.cursor.transaction().map(|begin| begin.xid),
                         };
-                        if let Some(event) = self.changes.read(data, &catalog).await?
-                            && on_event(event).is_break()
-                        {
+                        let events = self.changes.read(data, &catalog).await?;
+                        if events.into_iter().try_for_each(&mut *on_event).is_break() {
                             return Ok(());
                         }
                     }
                     WalMessage::Keepalive(keepalive) => {
-                        if keepalive.wal_end >= end && self.changes.transaction.is_none() {
+                        if keepalive.wal_end >= end && self.changes.cursor.transaction().is_none() {
                             return Ok(());
                         }
                         is_reply_requested |= keepalive.reply_requested;
@@ -139,7 +140,11 @@ impl SlotReader<'_> {
                     })?;
             }
             let event = stream.event(&mut inbound);
-            let transaction = self.changes.transaction.map(Position::commit_lsn);
+            let transaction = self
+                .changes
+                .cursor
+                .transaction()
+                .map(|begin| begin.final_lsn);
             match event.map_err(|error| Failure::from_stream_error(error, transaction, &stream))? {
                 StreamEvent::NeedsMore => {}
                 StreamEvent::Passed => continue,

@@ -116,7 +116,9 @@ impl WalPreflight<'_, '_> {
                     .await?;
             } else if let Some(holder) = stream.slot.as_ref().and_then(|slot| slot.holder.as_ref())
             {
-                *self.has_stood_by = true;
+                let is_last_stream = matches!(self.slot_use, SlotUse::InThisProcess)
+                    && self.last_backend_pid == Some(holder.pid);
+                *self.has_stood_by |= !is_last_stream;
                 stand_by(
                     &*database,
                     self.monitor,

@@ -101,6 +101,7 @@ impl SkipState {
     pub(super) async fn skip_transaction(
         &mut self,
         transaction: Option<Xid>,
+        rows_handled: u64,
         delivery: &mut Delivery,
         mut waiter: BrokerWait<'_, '_>,
     ) -> Result<(), Failure> {
@@ -114,11 +115,7 @@ impl SkipState {
         tracing::warn!(
             "The transaction that commits at {lsn} was skipped, except for the {} the one that \
              PostgreSQL cannot send: {reason}",
-            quantity(
-                delivery.rows_handled(),
-                "row that precedes",
-                "rows that precede"
-            )
+            quantity(rows_handled, "row that precedes", "rows that precede")
         );
         Ok(())
     }

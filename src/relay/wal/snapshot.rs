@@ -6,7 +6,7 @@ use super::first_start::{FirstStart, PendingSnapshot};
 use super::prepare::PreparedStream;
 use crate::clock;
 use crate::config::{DeliveryOptions, PoisonPolicy};
-use crate::model::{ErrorClass, Lsn, Predicate, UnsentReason, quantity};
+use crate::model::{Begin, ErrorClass, Lsn, Predicate, UnsentReason, quantity};
 use crate::ops;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::{EventLocation, Failure};
@@ -165,6 +165,18 @@ impl InitialSnapshot<'_> {
                 || publication.is_some_and(|publication| publication.published_as(outbox).is_some())
         };
         stream.tables.retain(is_in_snapshot);
+
+        // Debezium reads the tables in the order of the list, which its markers show.
+        let selection = &self.source.tables;
+        if stream
+            .tables
+            .iter()
+            .any(|outbox| selection.is_unrouted(&outbox.table.name))
+        {
+            stream
+                .tables
+                .sort_by_cached_key(|outbox| selection.position(&outbox.table.name));
+        }
         Ok(stream)
     }
 
@@ -193,6 +205,7 @@ impl InitialSnapshot<'_> {
         let selections: Vec<RowSelection> = selections.collect();
         let tables: Vec<_> = outboxes.iter().map(|outbox| outbox.to_table()).collect();
 
+        let can_show_source = translator.can_show_source();
         let sender = EventSender {
             delivery,
             translator,
@@ -204,7 +217,16 @@ impl InitialSnapshot<'_> {
                 status: self.status,
             },
         };
-        let scan_sender = ScanSender::new(sender, EventLocation::Snapshot, Some(position));
+        let mut scan_sender = ScanSender::new(sender, EventLocation::Snapshot, Some(position));
+        if can_show_source && let Some(first) = stream.tables.first() {
+            // A read-only transaction has no ID of its own.
+            let transaction = Begin {
+                final_lsn: position,
+                commit_time: clock::wall_time().into(),
+                xid: session.horizon(self.source).await?.oldest_running,
+            };
+            scan_sender.mark_as_initial(transaction, first.table.id);
+        }
 
         let mut last_logged_at = clock::now();
         let mut rows_read = 0;

@@ -5,7 +5,7 @@
 //!
 //! - `transactions` follows the position in the stream, and recognises rows that were delivered.
 //! - `schemas` applies each table's description to the translator.
-//! - `updates` reports updates of outbox rows.
+//! - `updates` reports updates that the router does not send.
 
 mod schemas;
 mod transactions;
@@ -191,8 +191,10 @@ impl WalLoop<'_> {
                 self.translator.register_type(oid, schema, name);
                 Ok(())
             }
-            // The origin is irrelevant to an outbox.
-            Message::Origin { .. } => Ok(()),
+            Message::Origin { name, commit_lsn } => {
+                self.transactions.cursor.set_origin(name, commit_lsn);
+                Ok(())
+            }
             Message::Logical(message) if !message.transactional => {
                 Box::pin(self.handle_non_transactional_message(message, change.send_time)).await
             }
@@ -245,20 +247,65 @@ impl WalLoop<'_> {
         }
 
         failpoint::maybe_crash(CrashPoint::AfterDecode);
-        let is_counted = events::is_counted(&self.translator, &message)?;
+        self.transactions.cursor.move_to_row(lsn);
+        if events::is_unrouted(&self.translator, &message) {
+            return self.handle_unrouted_change(message, lsn).await;
+        }
 
+        let parts = events::parts(&message);
+        let is_counted = events::is_counted(&self.translator, &message)?;
         if let Some(proof) = transactions::proof_of_delivery(&message, lsn, self.delivery)? {
+            let event = events::event_from_message(message, &self.transactions.cursor);
             self.transactions
-                .skip_delivered_row(message, proof, &self.translator)?;
+                .skip_delivered_row(event.as_ref(), proof, &self.translator)?;
         } else if let Some(event) = self.extract_event(message)? {
             self.send_event(&event).await?;
         }
 
         // Marked last, so that a row that failed above is processed again.
-        self.delivery.mark_handled();
-        if is_counted {
-            self.transactions.count_event();
+        for _ in parts {
+            self.delivery.mark_handled();
         }
+        self.transactions.rows_handled += 1;
+        if is_counted {
+            self.transactions.cursor.count_event();
+        }
+        Ok(())
+    }
+
+    /// Sends the records of a change. To the delivery, each part is a row of its own, so that it can
+    /// resume, isolate or skip at any of them.
+    async fn handle_unrouted_change(
+        &mut self,
+        message: Message<'_>,
+        lsn: Lsn,
+    ) -> Result<(), Failure> {
+        let parts = events::parts(&message);
+        let Some(mut event) = events::change_from_message(message, &self.transactions.cursor)
+        else {
+            return Ok(());
+        };
+
+        let mut has_records = false;
+        for (number, part) in (1..).zip(parts) {
+            let proof = transactions::proof_for_part(lsn, number, self.delivery)?;
+            if events::select_part(&mut event, *part, &self.translator) {
+                if let Some(proof) = proof {
+                    self.transactions
+                        .skip_delivered_row(Some(&event), proof, &self.translator)?;
+                } else {
+                    self.send_event(&event).await?;
+                }
+                self.transactions.cursor.count_event();
+                has_records = true;
+            }
+            self.delivery.mark_handled();
+        }
+
+        if !has_records {
+            self.status.record_unsent(UnsentReason::SkippedOperation, 1);
+        }
+        self.transactions.rows_handled += 1;
         Ok(())
     }
 
@@ -270,7 +317,7 @@ impl WalLoop<'_> {
             _ => None,
         };
 
-        let event = events::event_from_message(message);
+        let event = events::event_from_message(message, &self.transactions.cursor);
         if event.is_none()
             && let Some(relation) = updated_relation
             && let Some(outbox) = self.translator.outbox_name(relation)?
@@ -305,7 +352,7 @@ impl WalLoop<'_> {
             && skip_state.skip_if_requested(
                 event,
                 position,
-                self.delivery.rows_handled(),
+                self.transactions.rows_handled,
                 &self.translator,
                 self.status,
             )?
@@ -363,7 +410,7 @@ impl WalLoop<'_> {
             };
             let xid = transaction.map(|begin| begin.xid);
             return skip_state
-                .skip_transaction(xid, self.delivery, waiter)
+                .skip_transaction(xid, self.transactions.rows_handled, self.delivery, waiter)
                 .await;
         }
         Err(error)

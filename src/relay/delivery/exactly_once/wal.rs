@@ -52,7 +52,12 @@ struct RowMark {
     lsn: Lsn,
     /// The row's number in that record, from 1. Only COPY writes several rows in one record.
     number: u64,
+    /// The part of the row's change, from 1, or [`WHOLE_ROW`].
+    part: u8,
 }
+
+/// The part that stands for all of a row's records.
+const WHOLE_ROW: u8 = u8::MAX;
 
 #[derive(Debug, Clone, Copy)]
 struct Transaction {
@@ -195,7 +200,23 @@ impl WalJournal {
         };
 
         self.move_to_row(begin, lsn, is_message);
+        self.is_delivered(begin)
+    }
 
+    /// Like [`Self::on_row`], for each part of a change in turn. They are numbered from 1.
+    pub(crate) fn on_part(&mut self, lsn: Lsn, part: u8) -> Result<bool, Failure> {
+        let Some(Transaction { begin, .. }) = self.transaction else {
+            return Ok(false);
+        };
+
+        if part == 1 {
+            self.move_to_row(begin, lsn, false);
+        }
+        self.row.part = part;
+        self.is_delivered(begin)
+    }
+
+    fn is_delivered(&mut self, begin: Begin) -> Result<bool, Failure> {
         match &mut self.skip {
             Skip::Nothing => Ok(false),
             Skip::Before { .. } => Ok(true),
@@ -231,12 +252,13 @@ impl WalJournal {
                 xid: (begin.xid != Xid::NONE).then_some(begin.xid.0.into()),
                 ts_usec: Some(begin.commit_time.unix_micros()),
             });
-            self.row = RowMark {
-                lsn: mark,
-                number: 0,
-            };
+            self.row.number = 0;
         }
-        self.row.number += 1;
+        self.row = RowMark {
+            lsn: mark,
+            number: self.row.number + 1,
+            part: WHOLE_ROW,
+        };
     }
 
     /// Ends the transaction.
@@ -315,6 +337,7 @@ impl Journal for WalJournal {
             checksum,
             row_lsn: row.lsn.offset(),
             rows: row.number,
+            parts: (row.part != WHOLE_ROW).then_some(row.part),
             start_lsn: Some(self.delivered_from.offset()),
         };
         wal_position::serialize(self.complete, own)

@@ -30,6 +30,8 @@ pub(super) struct DebeziumFields {
 #[serde(rename_all = "UPPERCASE")]
 pub(super) enum MessageType {
     Insert,
+    Update,
+    Delete,
     Message,
     Commit,
     #[serde(other)]
@@ -61,6 +63,9 @@ pub(super) struct OwnFields {
     /// The number of rows sent from the WAL record at `row_lsn`.
     #[serde(rename = "outboxd_rows")]
     pub(super) rows: u64,
+    /// The number of parts handled of the last of those rows. `None` stands for all.
+    #[serde(rename = "outboxd_parts", skip_serializing_if = "Option::is_none")]
+    pub(super) parts: Option<u8>,
     /// The position from which the stream was delivered without interruption.
     #[serde(rename = "outboxd_start_lsn")]
     pub(super) start_lsn: Option<u64>,

@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 
+use super::markers::SnapshotMarkers;
 use super::{RowScan, ScannedRow};
 use crate::clock;
-use crate::model::{ErrorClass, Lsn, Problem, TableName};
+use crate::model::{Begin, ErrorClass, Lsn, Problem, RelationId, TableName};
 use crate::relay::backoff::Backoff;
 use crate::relay::delivery::{BrokerWait, Checkpoint, Sent, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, Failure, cause};
@@ -18,6 +19,8 @@ pub(crate) struct ScanSender<'s, 'c> {
     location: EventLocation,
     /// The WAL position of the snapshot that the rows come from, if any.
     snapshot: Option<Lsn>,
+    /// The transaction and the markers of an initial snapshot, if its records can show them.
+    initial: Option<(Begin, SnapshotMarkers)>,
     /// Rows whose records are unacknowledged, oldest first.
     in_flight: VecDeque<ScannedRow>,
     /// The total size of those rows.
@@ -50,12 +53,18 @@ impl<'s, 'c> ScanSender<'s, 'c> {
             sender,
             location,
             snapshot,
+            initial: None,
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
             retry_queue: VecDeque::new(),
             backoff: Backoff::new(),
             waits_for_destination: false,
         }
+    }
+
+    /// Sends the rows as those of an initial snapshot, instead of as inserts.
+    pub(crate) fn mark_as_initial(&mut self, transaction: Begin, first_table: RelationId) {
+        self.initial = Some((transaction, SnapshotMarkers::new(first_table)));
     }
 
     /// Waits for a missing or forbidden destination even if rejected events are skipped.
@@ -109,7 +118,11 @@ impl<'s, 'c> ScanSender<'s, 'c> {
             }
             self.release_acknowledged();
 
-            let pending = self.in_flight.len() + self.retry_queue.len();
+            let ahead = self
+                .initial
+                .as_ref()
+                .map_or(0, |(_, markers)| markers.rows_ahead());
+            let pending = self.in_flight.len() + self.retry_queue.len() + ahead;
             let rows_acknowledged = rows.rows_read - pending as u64 - skipped;
             self.sender.status.progress().on_scanned(rows_acknowledged);
             on_progress(ScanProgress {
@@ -140,9 +153,17 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         }
 
         let sender = &mut self.sender;
+        let translator = &mut *sender.translator;
+        let initial = &mut self.initial;
+        let read = async move {
+            match initial {
+                Some((_, markers)) => markers.next(rows, translator).await,
+                None => rows.next(translator).await,
+            }
+        };
         tokio::select! {
             biased;
-            row = sender.status.alive_during(rows.next(sender.translator)) => row,
+            row = sender.status.alive_during(read) => row,
             () = sender.waiter.stop.requested() => Err(Failure::Overdue),
         }
     }
@@ -169,9 +190,14 @@ impl<'s, 'c> ScanSender<'s, 'c> {
     }
 
     async fn send_event(&mut self, row: &ScannedRow) -> Result<Sent, Failure> {
-        let position = match self.snapshot {
-            Some(lsn) => Position::in_snapshot(lsn, row.number),
-            None => Position::outside_wal(),
+        let position = match (&self.initial, self.snapshot) {
+            (Some((transaction, _)), _) => Position {
+                sequence: row.number,
+                snapshot: row.marker,
+                ..Position::at_begin(*transaction)
+            },
+            (None, Some(lsn)) => Position::in_snapshot(lsn, row.number),
+            (None, None) => Position::outside_wal(),
         };
         let event = row.event()?;
         self.sender.send(&event, position, self.location).await

@@ -31,6 +31,9 @@ pub(super) struct LastRow {
     /// The number of committed rows of that record.
     #[serde(rename = "outboxd_rows")]
     number: u64,
+    /// The number of committed parts of the last one, or `None` for all.
+    #[serde(rename = "outboxd_parts")]
+    parts: Option<u8>,
 }
 
 impl StoredOffset {
@@ -78,8 +81,8 @@ pub(super) struct Overlap<'o> {
     pub(super) delivered: u64,
     /// The events up to the last one at the position in Debezium's fields, or 0 if there is none.
     pub(super) through_offset: u64,
-    /// The events at that position.
-    at_offset: u64,
+    /// The events at that position that Debezium may not have delivered.
+    in_doubt: u64,
     /// The events in the WAL record of outboxd's last row.
     at_last_row: u64,
     /// The commit position of the first transaction that Debezium did not complete.
@@ -92,7 +95,7 @@ impl<'o> Overlap<'o> {
             stored,
             delivered: 0,
             through_offset: 0,
-            at_offset: 0,
+            in_doubt: 0,
             at_last_row: 0,
             transaction: None,
         }
@@ -100,14 +103,17 @@ impl<'o> Overlap<'o> {
 
     /// Adds the event at position `at` of the transaction that commits at `commit`. Returns `Break`
     /// at the first event that was not delivered.
-    pub(super) fn add(&mut self, commit: Lsn, at: Lsn) -> ControlFlow<()> {
+    pub(super) fn add(&mut self, commit: Lsn, at: Lsn, part: u8) -> ControlFlow<()> {
         let offset = self.stored.offset;
         let is_delivered = match self.stored.last_row {
             Some(row) if commit.offset() != row.commit_lsn => commit.offset() < row.commit_lsn,
             Some(row) if at.offset() < row.lsn => true,
             Some(row) => {
-                self.at_last_row += 1;
-                at.previous().offset() <= row.lsn && self.at_last_row <= row.number
+                // A change with several parts is the only one in its WAL record.
+                self.at_last_row += u64::from(part == 1);
+                at.previous().offset() <= row.lsn
+                    && self.at_last_row <= row.number
+                    && row.parts.is_none_or(|parts| part <= parts)
             }
             None if commit < offset.commit.unwrap_or(Lsn::ZERO) => true,
             None => *self.transaction.get_or_insert(commit) == commit && at <= offset.processed,
@@ -117,7 +123,8 @@ impl<'o> Overlap<'o> {
         }
         self.delivered += 1;
         if at == offset.processed && self.stored.names_row() {
-            self.at_offset += 1;
+            // Only the first part of the first row at this position is known to be delivered.
+            self.in_doubt += u64::from(self.through_offset > 0 || part > 1);
             self.through_offset = self.delivered;
         }
         ControlFlow::Continue(())
@@ -127,8 +134,7 @@ impl<'o> Overlap<'o> {
     pub(super) fn exactly_once_repeats(&self) -> u64 {
         match self.stored.last_row {
             Some(_) => 0,
-            // Only the first row at the offset's position is known to be delivered.
-            None if self.stored.names_transaction() => self.at_offset.saturating_sub(1),
+            None if self.stored.names_transaction() => self.in_doubt,
             None => self.delivered,
         }
     }
@@ -156,7 +162,7 @@ mod tests {
     fn count(offset: &Value) -> [u64; 3] {
         let stored = StoredOffset::parse(offset).unwrap();
         let mut overlap = Overlap::new(&stored);
-        let add = |(commit, at)| overlap.add(Lsn::new(commit), Lsn::new(at));
+        let add = |(commit, at)| overlap.add(Lsn::new(commit), Lsn::new(at), 1);
         let _ = EVENTS.into_iter().try_for_each(add);
         let repeats = overlap.exactly_once_repeats();
         [overlap.delivered, overlap.through_offset, repeats]
@@ -185,6 +191,23 @@ mod tests {
         let mut after_commit = own(110, 100, 2);
         after_commit["messageType"] = "COMMIT".into();
         assert_eq!(count(&after_commit), [4, 0, 0]);
+    }
+
+    #[test]
+    fn offset_within_a_change_covers_only_some_of_its_records() {
+        let mut own = own(150, 300, 1);
+        own["outboxd_parts"] = 2.into();
+        let debezium = json!({"lsn": 300, "lsn_commit": 210, "txId": 7, "ts_usec": 1});
+
+        for (offset, expected) in [(own, [2, 0]), (debezium, [3, 2])] {
+            let stored = StoredOffset::parse(&offset).unwrap();
+            let mut overlap = Overlap::new(&stored);
+            let _ = (1..=3).try_for_each(|part| overlap.add(Lsn::new(400), Lsn::new(300), part));
+            assert_eq!(
+                [overlap.delivered, overlap.exactly_once_repeats()],
+                expected
+            );
+        }
     }
 
     #[test]

@@ -76,6 +76,12 @@ impl WalRelay<'_> {
         self.resumption.resume(delivery, origin)?;
         delivery.on_stream_start(prepared.start);
 
+        let had_other_reader = std::mem::take(&mut self.has_stood_by);
+        let mut tables = prepared.tables.iter().map(|outbox| &outbox.table.name);
+        if tables.any(|table| !source.tables.wanted_operations(table).is_inserts_only()) {
+            delivery.avoid_partial_repeat(prepared.start, had_other_reader);
+        }
+
         let health =
             DeliveryHealth::start_stream(status, Some(&self.schema_guard), delivery.stall_reason());
         let is_start_notable = health.is_start_notable();

@@ -1,9 +1,10 @@
 //! Turns pgoutput messages into the records that they would produce.
 
 use super::PendingEvent;
-use crate::model::{Relation, TableSelection};
+use crate::model::{Lsn, Relation, TableSelection};
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::OwnedRecord;
+use crate::relay::wal::cursor::StreamCursor;
 use crate::relay::wal::events;
 use crate::relay::wal::relations::{Catalog, UnappliedRelations, apply_relation};
 use crate::source::postgres::pgoutput::{self, Message};
@@ -17,53 +18,91 @@ pub(super) struct StreamDecoder<'s> {
     pub(super) translator: EventTranslator,
     pub(super) outboxes: KnownOutboxes,
     pub(super) unapplied: UnappliedRelations,
-    pub(super) transaction: Option<Position>,
+    pub(super) cursor: StreamCursor,
 }
 
 impl StreamDecoder<'_> {
-    /// Returns the event that the message contains, if any.
+    /// Returns an event for each record that the message would produce.
     pub(super) async fn read(
         &mut self,
         data: XLogData<'_>,
         catalog: &impl Catalog,
-    ) -> Result<Option<PendingEvent>, Failure> {
+    ) -> Result<Vec<PendingEvent>, Failure> {
         match pgoutput::decode(data.data).map_err(SourceError::from)? {
-            Message::Begin(begin) => self.transaction = Some(Position::at_begin(begin)),
-            Message::Commit(_) => self.transaction = None,
+            Message::Begin(begin) => self.cursor.begin(begin),
+            Message::Commit(commit) => self.cursor.commit(commit.end_lsn),
+            Message::Origin { name, commit_lsn } => self.cursor.set_origin(name, commit_lsn),
             Message::Relation { relation, .. } => self.unapplied.insert(relation),
             Message::Type { oid, schema, name } => self.translator.register_type(oid, schema, name),
-            message => {
-                while let Some(relation) = self.unapplied.take_for(&message) {
-                    self.handle_relation(&relation, catalog).await?;
-                }
+            Message::Logical(message) if !message.transactional => {
+                let end = message.end_lsn;
+                let position = Position::from_non_transactional_message(end, data.send_time);
+                self.cursor.begin(position.begin);
+                let events = self
+                    .read_row(Message::Logical(message), data.start, catalog)
+                    .await;
+                self.cursor.commit(end);
+                return events;
+            }
+            message => return self.read_row(message, data.start, catalog).await,
+        }
+        Ok(Vec::new())
+    }
 
-                let position = match &message {
-                    Message::Logical(message) if !message.transactional => Some(
-                        Position::from_non_transactional_message(message.end_lsn, data.send_time),
-                    ),
-                    _ => self.transaction,
-                };
-                if events::is_counted(&self.translator, &message)?
-                    && let Some(position) = &mut self.transaction
-                {
-                    position.sequence += 1;
-                }
-                if let (Some(event), Some(position)) =
-                    (events::event_from_message(message), position)
-                    && let Some(record) = self.build_record(&event, position, catalog).await?
-                {
-                    let identity = self.translator.identify(&event);
-                    return Ok(Some(PendingEvent {
-                        table: identity.as_ref().map(|(_, outbox)| outbox.name()),
-                        id: identity.map(|(id, _)| id).unwrap_or_default(),
-                        lsn: position.commit_lsn(),
-                        at: data.start,
-                        record,
-                    }));
+    async fn read_row(
+        &mut self,
+        message: Message<'_>,
+        lsn: Lsn,
+        catalog: &impl Catalog,
+    ) -> Result<Vec<PendingEvent>, Failure> {
+        while let Some(relation) = self.unapplied.take_for(&message) {
+            self.handle_relation(&relation, catalog).await?;
+        }
+        self.cursor.move_to_row(lsn);
+
+        let mut pending = Vec::new();
+        let parts = events::parts(&message);
+        if !events::is_unrouted(&self.translator, &message) {
+            let is_counted = events::is_counted(&self.translator, &message)?;
+            if let Some(event) = events::event_from_message(message, &self.cursor) {
+                pending.extend(self.preview(&event, 1, catalog).await?);
+            }
+            if is_counted {
+                self.cursor.count_event();
+            }
+        } else if let Some(mut event) = events::change_from_message(message, &self.cursor) {
+            for (number, part) in (1..).zip(parts) {
+                if events::select_part(&mut event, *part, &self.translator) {
+                    pending.extend(self.preview(&event, number, catalog).await?);
+                    self.cursor.count_event();
                 }
             }
         }
-        Ok(None)
+        Ok(pending)
+    }
+
+    async fn preview(
+        &mut self,
+        event: &Event<'_>,
+        part: u8,
+        catalog: &impl Catalog,
+    ) -> Result<Option<PendingEvent>, Failure> {
+        let Some(position) = self.cursor.position() else {
+            return Ok(None);
+        };
+        let Some(record) = self.build_record(event, position, catalog).await? else {
+            return Ok(None);
+        };
+
+        let identity = self.translator.identify(event);
+        Ok(Some(PendingEvent {
+            table: identity.as_ref().map(|(_, outbox)| outbox.name()),
+            id: identity.map(|(id, _)| id).unwrap_or_default(),
+            lsn: position.commit_lsn(),
+            at: position.lsn,
+            part,
+            record,
+        }))
     }
 
     async fn handle_relation(

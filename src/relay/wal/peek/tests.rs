@@ -96,7 +96,7 @@ async fn translate(
         translator: translation::translator(config, "run").unwrap(),
         outboxes: KnownOutboxes::default(),
         unapplied: UnappliedRelations::default(),
-        transaction: None,
+        cursor: Default::default(),
     };
     for message in &case.messages {
         let data = XLogData {
@@ -104,8 +104,8 @@ async fn translate(
             send_time: Timestamp(0),
             data: &STANDARD.decode(message).unwrap(),
         };
-        let event = reader.read(data, case).await;
-        if let Some(event) = event.map_err(|error| error.to_string())? {
+        let events = reader.read(data, case).await;
+        for event in events.map_err(|error| error.to_string())? {
             let record = event.record?;
             records.push(Record {
                 topic: record.topic,

@@ -8,16 +8,17 @@ use crate::relay::delivery::{Checkpoint, Delivery};
 use crate::relay::error::Failure;
 use crate::relay::event::ids::IdHash;
 use crate::relay::gaps::wal::Gaps;
-use crate::relay::wal::events::event_from_message;
+use crate::relay::wal::cursor::StreamCursor;
 use crate::relay::wal::skip_state::SkipState;
 use crate::source::postgres::pgoutput::Message;
-use crate::translate::{Event, EventTranslator, Position};
+use crate::translate::{ChangePart, Event, EventTranslator, Position};
 
 /// The position in the stream, and the bookkeeping that follows it: the journal of exactly-once
 /// delivery, the gap detector, and the request of `outboxd skip`.
 pub(crate) struct TransactionTracker<'c> {
-    /// The position of the next event, while a transaction is open.
-    position: Option<Position>,
+    pub(super) cursor: StreamCursor,
+    /// The number of row messages that were handled in the open transaction.
+    pub(super) rows_handled: u64,
     gaps: &'c Gaps,
     /// The event to skip, when the connector runs only for `outboxd skip`.
     pub(super) skip_state: Option<&'c mut SkipState>,
@@ -40,8 +41,24 @@ pub(super) fn proof_of_delivery(
     delivery: &mut Delivery,
 ) -> Result<Option<DeliveryProof>, Failure> {
     let is_logical_message = matches!(message, Message::Logical(_));
+    find_proof(delivery, |journal| journal.on_row(lsn, is_logical_message))
+}
+
+/// Takes the place of [`proof_of_delivery`] for each part of a change. They are numbered from 1.
+pub(super) fn proof_for_part(
+    lsn: Lsn,
+    part: u8,
+    delivery: &mut Delivery,
+) -> Result<Option<DeliveryProof>, Failure> {
+    find_proof(delivery, |journal| journal.on_part(lsn, part))
+}
+
+fn find_proof(
+    delivery: &mut Delivery,
+    advance: impl FnOnce(&mut WalJournal) -> Result<bool, Failure>,
+) -> Result<Option<DeliveryProof>, Failure> {
     if let Some(journal) = delivery.journal::<WalJournal>()
-        && journal.on_row(lsn, is_logical_message)?
+        && advance(journal)?
     {
         return Ok(Some(DeliveryProof {
             reason: journal.proof,
@@ -62,7 +79,8 @@ impl<'c> TransactionTracker<'c> {
         status: &'c ConnectorStatus,
     ) -> Self {
         Self {
-            position: None,
+            cursor: StreamCursor::default(),
+            rows_handled: 0,
             gaps,
             skip_state,
             status,
@@ -71,12 +89,13 @@ impl<'c> TransactionTracker<'c> {
 
     /// Returns the open transaction, if there is one.
     pub(super) fn current(&self) -> Option<Begin> {
-        self.position.map(|position| position.begin)
+        self.cursor.transaction()
     }
 
     /// Returns the position of the current event.
     pub(super) fn position(&self) -> Result<Position, ProtocolViolation> {
-        self.position
+        self.cursor
+            .position()
             .ok_or(ProtocolViolation::EventOutsideTransaction)
     }
 
@@ -92,7 +111,8 @@ impl<'c> TransactionTracker<'c> {
         content: &[u8],
         delivery: &mut Delivery,
     ) -> Result<(), Failure> {
-        self.position = Some(Position::at_begin(begin));
+        self.cursor.begin(begin);
+        self.rows_handled = 0;
 
         if let Some(journal) = delivery.journal::<WalJournal>() {
             journal.begin(begin, content);
@@ -106,20 +126,15 @@ impl<'c> TransactionTracker<'c> {
         Ok(())
     }
 
-    /// Moves on to the transaction's next event.
-    pub(super) fn count_event(&mut self) {
-        if let Some(position) = &mut self.position {
-            position.sequence += 1;
-        }
-    }
-
     /// Tells the gap detector that the stream contained this event.
     pub(super) fn record_event(
         &self,
         event: &Event<'_>,
         translator: &EventTranslator,
     ) -> Result<(), Failure> {
-        if let Some(hash) = IdHash::of_row(translator, event) {
+        if matches!(event, Event::Row(row) if row.part == ChangePart::NewRow)
+            && let Some(hash) = IdHash::of_row(translator, event)
+        {
             self.gaps.on_event(self.position()?.begin, hash);
         }
         Ok(())
@@ -128,23 +143,24 @@ impl<'c> TransactionTracker<'c> {
     /// Accounts for a row that is not sent again.
     pub(super) fn skip_delivered_row(
         &self,
-        message: Message<'_>,
+        event: Option<&Event<'_>>,
         proof: DeliveryProof,
         translator: &EventTranslator,
     ) -> Result<(), Failure> {
         self.status.record_unsent(proof.reason, 1);
 
         if proof.is_inherited
-            && let Some(event) = event_from_message(message)
+            && let Some(event) = event
         {
-            self.record_event(&event, translator)?;
+            self.record_event(event, translator)?;
         }
         Ok(())
     }
 
     /// Ends the transaction. `end` can be confirmed once all events before it are acknowledged.
     pub(super) fn commit(&mut self, end: Lsn, delivery: &mut Delivery) -> Result<(), Failure> {
-        let position = self.position.take();
+        let position = self.cursor.position();
+        self.cursor.commit(end);
 
         if let Some(journal) = delivery.journal::<WalJournal>() {
             journal.commit(end);

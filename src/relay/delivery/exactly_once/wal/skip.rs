@@ -1,6 +1,6 @@
 //! The choice of the rows that a stored position shows to be delivered.
 
-use super::{Divergence, RowMark, Transaction, WalOrigin, not_in_wal};
+use super::{Divergence, RowMark, Transaction, WHOLE_ROW, WalOrigin, not_in_wal};
 use crate::model::{Lsn, Xid};
 use crate::relay::delivery::exactly_once::wal_position::{DebeziumFields, MessageType, OwnFields};
 use crate::relay::error::Failure;
@@ -127,18 +127,20 @@ impl LastDeliveredRow {
             row: RowMark {
                 lsn: Lsn::new(own.row_lsn),
                 number: own.rows,
+                part: own.parts.unwrap_or(WHOLE_ROW),
             },
         }
     }
 
     /// Interprets Debezium's offset. Of the rows that share its position, only the first is known to
-    /// be delivered.
+    /// be delivered, and only its first part, because all records of a change have the same offset.
     pub(super) fn of_debezium(fields: DebeziumFields) -> Option<Self> {
         let lsn = Lsn::new(fields.lsn.min(fields.lsn_proc.unwrap_or(fields.lsn)));
-        let (lsn, number) = match fields.message_type {
-            Some(MessageType::Insert) => (lsn, 1),
-            Some(MessageType::Message) => (lsn.previous(), 1),
-            Some(MessageType::Commit | MessageType::Other) | None => (lsn, 0),
+        let (lsn, number, part) = match fields.message_type {
+            Some(MessageType::Insert) => (lsn, 1, WHOLE_ROW),
+            Some(MessageType::Update | MessageType::Delete) => (lsn, 1, 1),
+            Some(MessageType::Message) => (lsn.previous(), 1, WHOLE_ROW),
+            Some(MessageType::Commit | MessageType::Other) | None => (lsn, 0, 0),
         };
         Some(Self {
             xid: fields.xid?,
@@ -147,7 +149,7 @@ impl LastDeliveredRow {
             commit_lsn: None,
             start_lsn: None,
             bound: Lsn::new(fields.lsn_commit.unwrap_or_default()),
-            row: RowMark { lsn, number },
+            row: RowMark { lsn, number, part },
         })
     }
 

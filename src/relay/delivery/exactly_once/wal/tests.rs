@@ -351,3 +351,45 @@ fn proven_range_starts_where_the_slot_was_furthest() {
         assert_eq!(ranges, [None, None, Some((expected, 400))]);
     }
 }
+
+/// Returns which parts of a key change at 110, and of the delete after it, a position covers.
+fn covered_parts(position: &[u8]) -> [bool; 4] {
+    let mut journal = WalJournal::resume(origin(1, 500), Some(position), &mut None).unwrap();
+    journal.begin(begin(&wal()[0]), &[]);
+    [(110, 1), (110, 2), (110, 3), (120, 1)]
+        .map(|(lsn, part)| journal.on_part(Lsn::new(lsn), part).unwrap())
+}
+
+#[test]
+fn position_within_a_change_covers_only_its_earlier_parts() {
+    let mut journal = WalJournal::resume(origin(1, 500), None, &mut None).unwrap();
+    journal.begin(begin(&wal()[0]), &[]);
+
+    for sent in 1..=3 {
+        journal.on_part(Lsn::new(110), sent).unwrap();
+        journal.on_sent("orders");
+        let position = journal.capture_position().unwrap();
+        assert_eq!(
+            covered_parts(&position),
+            [1, 2, 3, 4].map(|part| part <= sent)
+        );
+
+        // Neither the router nor Debezium would skip the row.
+        assert_eq!(resume(&position, &origin(1, 500), &wal(), &[]).len(), 8);
+        assert_eq!(
+            serde_json::from_slice::<Value>(&position).unwrap()["lsn"],
+            100
+        );
+    }
+}
+
+#[test]
+fn debeziums_offset_covers_only_the_first_part_of_its_change() {
+    for kind in ["UPDATE", "DELETE"] {
+        let offset = json!({"lsn": 110, "lsn_commit": 100, "messageType": kind, "txId": 200, "ts_usec": 200});
+        assert_eq!(
+            covered_parts(offset.to_string().as_bytes()),
+            [true, false, false, false]
+        );
+    }
+}
