@@ -26,6 +26,9 @@ pub(super) fn check(raw: &RawConfig, transforms: &Transforms, report: &mut Confi
             continue;
         }
         match options::find(key, entry.origin().layer(), transforms.router_alias()) {
+            // The options of change events are checked while they are resolved.
+            Some(option)
+                if transforms.sends_changes() && option.status_without_router.is_some() => {}
             Some(option) => check_known_option(raw, key, entry, option, report),
             None => report_unknown_key(raw, key, entry, transforms.router_alias(), report),
         }

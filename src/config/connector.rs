@@ -161,9 +161,12 @@ impl Settings {
 
     /// Returns a one-line description of the sink and its topics.
     pub(crate) fn destination(&self) -> String {
-        let topics = self
-            .transforms
-            .describe_topics(&self.router.topic_pattern());
+        let pattern = if self.transforms.has_router() {
+            self.router.topic_pattern()
+        } else {
+            format!("{}.SCHEMA.TABLE", self.topic_prefix)
+        };
+        let topics = self.transforms.describe_topics(&pattern);
         format!("{}, {topics}", self.sink)
     }
 

@@ -14,7 +14,7 @@ use super::entry::Entry;
 use super::environment::Environment;
 use super::load::resolve_raw;
 use super::options::{
-    self, Effect, MESSAGE_DECODER, OptionRow, PropertyStatus, Status, exactly_once,
+    self, Effect, MESSAGE_DECODER, OptionRow, PropertyStatus, Section, Status, exactly_once,
 };
 use super::raw::effect::effect_of;
 use super::raw::{RawConfig, load_raw};
@@ -125,9 +125,18 @@ pub(super) fn explain_raw(
     if let Some(config) = &config {
         check_tables(config, &mut ConfigReader::new(&raw, &mut report));
     }
+    let wal = config.as_ref().and_then(Connector::wal);
+    let forms = if transforms.sends_changes() {
+        RecordForms::Changes
+    } else if wal.is_some_and(|config| config.source.tables.names_unrouted()) {
+        RecordForms::Both
+    } else {
+        RecordForms::Events
+    };
+
     let mut properties: Vec<(&Entry, ExplainedProperty)> = Vec::new();
     for (key, entry) in raw.iter() {
-        let mut property = explain_entry(&raw, key, entry, &transforms, &report);
+        let mut property = explain_entry(&raw, key, entry, &transforms, forms, &report);
         if property.status == PropertyStatus::Honoured
             && let Some(config) = &config
             && let Some(reason) = find_reason_unused(config, key, entry)
@@ -173,11 +182,30 @@ pub(super) fn explain_raw(
     }
 }
 
+/// Whether a connector sends the router's events or Debezium's change events.
+#[derive(Clone, Copy)]
+enum RecordForms {
+    Events,
+    Changes,
+    Both,
+}
+
+fn find_effect(raw: &RawConfig, row: &OptionRow, key: &str, forms: RecordForms) -> Effect {
+    match (forms, row.status_without_router) {
+        (RecordForms::Changes, _) if row.section == Section::Router => Effect::Status(
+            Status::NoEffect("this transform is not listed, or receives no change events"),
+        ),
+        (RecordForms::Changes | RecordForms::Both, Some(status)) => Effect::Status(status),
+        _ => effect_of(raw, row, key),
+    }
+}
+
 fn explain_entry(
     raw: &RawConfig,
     key: &str,
     entry: &Entry,
     transforms: &Transforms,
+    forms: RecordForms,
     report: &ConfigReport,
 ) -> ExplainedProperty {
     let display_key = raw.display_key(key);
@@ -201,7 +229,7 @@ fn explain_entry(
             (PropertyStatus::NoEffect, "this key is a comment".to_owned())
         }
         (None, None) => (PropertyStatus::Unknown, "this option is ignored".to_owned()),
-        (None, Some(row)) => match (effect_of(raw, row, key), overriding) {
+        (None, Some(row)) => match (find_effect(raw, row, key, forms), overriding) {
             (_, Some(option)) => (PropertyStatus::NoEffect, format!("{option} is set")),
             (effect, None) if is_supported_default(row, &effect, entry) => {
                 (PropertyStatus::Honoured, String::new())

@@ -28,6 +28,17 @@ impl<'a> ConfigReader<'a> {
         self.raw
     }
 
+    /// Reads without reporting anything. Also returns the key of the first problem.
+    pub(super) fn trial<T>(
+        &self,
+        read: impl FnOnce(&mut ConfigReader<'_>) -> T,
+    ) -> (T, Option<String>) {
+        let mut report = ConfigReport::default();
+        let value = read(&mut ConfigReader::new(self.raw, &mut report));
+        let key = report.problems().first().map(|problem| problem.key.clone());
+        (value, key)
+    }
+
     /// Returns the configured value, trimmed as Kafka's `ConfigDef` trims strings.
     pub(super) fn configured_value(&self, key: &str) -> Option<&'a str> {
         self.usable_entry(key).map(|entry| entry.text().trim())

@@ -1,6 +1,7 @@
 //! The second configuration stage, which resolves raw keys to typed options for each module.
 
 mod avro;
+mod changes;
 pub(super) mod cleanup;
 mod connection_string;
 mod converters;
@@ -32,6 +33,7 @@ mod stores;
 mod tokens;
 mod topics;
 mod tracing;
+mod unsupported;
 pub(super) mod worker;
 
 use std::path::Path;
@@ -50,11 +52,10 @@ use super::{
 use crate::model::{HostPort, Naming};
 use crate::router::{RouterSettings, TopicMap};
 use naming::naming;
-use selection::{TransformContext, outboxes};
+use selection::{TransformContext, add_unrouted, outboxes};
 use sink_type::{ResolvedSink, dead_letter_topic};
 
 const POSITION_HEADERS: &str = "outboxd.position.headers";
-const CONTEXT_HEADERS: &str = "extended.headers.enabled";
 
 /// Resolves the whole configuration, reporting all problems in one pass. The name of `file` is the
 /// default connector name.
@@ -79,19 +80,18 @@ pub(super) fn resolve(
         ),
     };
     let topic_prefix = topic_prefix.map(str::to_owned);
-    let context_headers = match (
-        transforms.router_alias(),
-        reader.configured_value(CONTEXT_HEADERS),
-    ) {
-        // Context headers belong to the event router, which is not configured.
-        (None, None) => Some(false),
-        _ => reader.boolean(CONTEXT_HEADERS),
-    };
+    let context_headers = changes::has_context_headers(reader, transforms);
+    let changes = changes::resolve(reader, transforms).map(Arc::new);
     let position_headers = reader.boolean(POSITION_HEADERS);
     let decoding = transforms.read_decoding_options(reader, topic_prefix.as_deref());
     let (source, default_topic) = read::resolve(reader, database, decoding.is_some()).unzip();
     let default_topic = default_topic.flatten();
-    let router = router::options(reader, transforms.router_alias());
+    let router = if transforms.sends_changes() {
+        unsupported::check(reader, transforms);
+        router::absent(reader)
+    } else {
+        router::options(reader, transforms.router_alias())
+    };
     let mut router = router.map(|options| RouterSettings::new(options, Arc::default()));
     let message = message::options(reader, transforms.router_alias());
     let trace = tracing::options(reader, transforms);
@@ -115,7 +115,7 @@ pub(super) fn resolve(
         router::apply_server_sink_limits(reader, alias, router, routes_by_partition_id);
     }
     let expansion = router::expansion(reader, transforms.router_alias());
-    let convert = converters::options(reader, decoding.is_some());
+    let convert = converters::options(reader, decoding.is_some(), transforms.sends_changes());
     let avro = avro::converters(reader);
     schemas::check(reader, convert.as_ref());
     let heartbeat =
@@ -143,14 +143,16 @@ pub(super) fn resolve(
     let mut chain = transforms.chain()?;
     let mut source = source?;
     let (router, has_context) = (router?, context_headers?);
-    let changes = TransformContext {
+    let changes = changes?;
+    let context = TransformContext {
+        chain: Arc::clone(&chain),
         topic_prefix: topic_prefix.clone()?,
         topics: source.tables_mut().source_topics().clone(),
-        has_context,
     };
     let reader = &mut ConfigReader::new(raw, report);
     let tables = source.tables_mut();
-    *tables = outboxes(reader, tables.clone(), &chain, &router, changes);
+    let routed = outboxes(reader, tables.clone(), &router, &context);
+    *tables = add_unrouted(reader, routed, transforms, Arc::clone(&changes), context);
     source.set_router_columns(reader, &router);
     let map = match fixed_topic {
         Some(topic) => Some(TopicMap::to_one(topic)),
@@ -171,7 +173,7 @@ pub(super) fn resolve(
         file: file.to_owned(),
         worker: worker.map(Path::to_owned),
         router,
-        changes: Arc::default(),
+        changes,
         transforms: chain,
         expansion: expansion?,
         decoding: decoding.unwrap_or_default(),

@@ -17,6 +17,7 @@ use super::takeover::Predecessor;
 use crate::model::SlotView;
 use crate::model::finding::Finding;
 use crate::ops::ConnectorStatus;
+use crate::relay::findings::TopicSample;
 use crate::relay::{
     self, Failure, ProcessMode, RunContext, RunFailure, Stop, StoredEvents, StoredGaps, changes,
 };
@@ -41,7 +42,7 @@ impl SourceDriver for ChangeDriver<'_> {
         Box::pin(relay::run::run_changes(self.0, context, mode)).await
     }
 
-    async fn check(&self, _: &dyn Output) -> (Vec<Finding>, Vec<String>) {
+    async fn check(&self, _: &dyn Output) -> (Vec<Finding>, TopicSample) {
         let mut findings = changes::check_changes(self.0).await;
         // The findings have the reason if the store cannot be read.
         if let Ok(gaps) = StoredGaps::Changes(self.0).list().await {
@@ -49,7 +50,7 @@ impl SourceDriver for ChangeDriver<'_> {
         }
 
         let routes = relay::findings::sample_route_values(self.0, &findings).await;
-        (findings, routes)
+        (findings, routes.into())
     }
 
     async fn set_up(

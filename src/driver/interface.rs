@@ -15,7 +15,7 @@ use crate::config::Settings;
 use crate::model::finding::Finding;
 use crate::model::{SlotName, SlotView};
 use crate::ops::ConnectorStatus;
-use crate::relay::findings::{self, GuaranteeReport};
+use crate::relay::findings::{self, GuaranteeReport, TopicSample};
 use crate::relay::{
     Failure, Guarantee, LogHistory, OwnedRecord, ProcessMode, RunContext, RunFailure, Stop,
     StoredEvents, StoredGaps,
@@ -29,8 +29,8 @@ pub(crate) trait SourceDriver: Send + Sync {
     /// Runs the relay loop until a stop is requested.
     async fn run(&self, context: RunContext<'_>, mode: ProcessMode) -> Result<(), RunFailure>;
 
-    /// Returns the findings about the database, and a sample of the route column's values.
-    async fn check(&self, output: &dyn Output) -> (Vec<Finding>, Vec<String>);
+    /// Returns the findings about the database, and what it shows about the topics.
+    async fn check(&self, output: &dyn Output) -> (Vec<Finding>, TopicSample);
 
     /// Writes the SQL that prepares the database to `output`, or runs it.
     async fn set_up(&self, request: &SetupRequest, output: &dyn Output)

@@ -19,7 +19,7 @@ use crate::ops::ConnectorStatus;
 use crate::relay::changes::{
     ChangeConfig, check_abandoned_position, warn_about_abandoned_position,
 };
-use crate::relay::findings::check_with_sink;
+use crate::relay::findings::{TopicSample, check_with_sink};
 use crate::relay::{
     self, Failure, Guarantee, PolledOutboxes, ProcessMode, RunContext, RunFailure, Stop,
     StoredEvents,
@@ -103,7 +103,7 @@ impl SourceDriver for PolledDriver<'_> {
         }
     }
 
-    async fn check(&self, output: &dyn Output) -> (Vec<Finding>, Vec<String>) {
+    async fn check(&self, output: &dyn Output) -> (Vec<Finding>, TopicSample) {
         let check = relay::check_polled_tables(self.config, |it| output.notice(&it));
         let (mut findings, routes) = check.await;
         self.database.extend_findings(&mut findings).await;
@@ -120,7 +120,7 @@ impl SourceDriver for PolledDriver<'_> {
                 finding.filter(|finding| can_start || finding.severity != Severity::Unknown),
             );
         }
-        (findings, routes)
+        (findings, routes.into())
     }
 
     async fn set_up(
@@ -191,7 +191,7 @@ impl SourceDriver for PolledDriver<'_> {
             )
             .await;
             self.database.extend_findings(&mut findings).await;
-            (findings, routes)
+            (findings, routes.into())
         };
         let findings = Box::pin(check_with_sink(self.config.common, None, check)).await;
 

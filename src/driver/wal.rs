@@ -21,6 +21,7 @@ use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{SlotName, SlotView};
 use crate::ops::ConnectorStatus;
+use crate::relay::findings::TopicSample;
 use crate::relay::{
     self, Failure, Guarantee, PendingEvent, ProcessMode, RunContext, RunFailure, Stop,
     StoredEvents, StoredGaps,
@@ -41,7 +42,7 @@ impl SourceDriver for WalDriver<'_> {
         relay::run::run_wal(self.0, context, mode).await
     }
 
-    async fn check(&self, output: &dyn Output) -> (Vec<Finding>, Vec<String>) {
+    async fn check(&self, output: &dyn Output) -> (Vec<Finding>, TopicSample) {
         let (mut findings, routes) = Box::pin(check::check_database(self.0, output)).await;
         postgres::check_payloads(self.0, &mut findings).await;
         (findings, routes)

@@ -180,7 +180,7 @@ causes! {
     /// A new row of a polled table may look delivered, so no marked row is deleted.
     DefaultMark: "default_mark", Warn, Some("polling-behind");
     /// One of several outbox tables is unusable. Delivery continues until the stream contains a row
-    /// of it.
+    /// of it. Or, without the event router, the publication omits wanted updates or deletes.
     TableAtRisk: "table_at_risk", Warn, Some("table-unusable");
     /// The connector has no usable outbox yet, and waits for the application to create one.
     TableAwaited: "table_awaited", Warn, Some("table-unusable");

@@ -17,8 +17,8 @@ pub(crate) use large_objects::check_large_objects;
 pub(crate) use namesakes::check_namesakes;
 use registry::check_registries;
 pub(crate) use routes::sample_route_values;
-pub(crate) use sink::check_with_sink;
 pub(crate) use sink::route_values_to_topics;
+pub(crate) use sink::{TopicSample, check_with_sink};
 
 pub use super::wal::findings::SlotUse;
 pub use crate::compat::finding::{

@@ -87,7 +87,7 @@ impl Report<'_> {
         };
         print_line(&"");
         let findings = crate::relay::findings::check_with_sink(config, None, async {
-            (plan.server_findings, Vec::new())
+            (plan.server_findings, Vec::new().into())
         });
         let mut findings = Box::pin(findings).await;
         // What cannot be examined yet needs no action.

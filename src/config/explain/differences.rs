@@ -5,6 +5,7 @@ use crate::config::reader::ConfigReader;
 use crate::config::{
     Connector, FirstChange, MySqlSettings, PostgresSettings, Settings, SqlServerSettings,
 };
+use crate::model::DebeziumVersion;
 use crate::router::Place;
 use crate::source::postgres::{PublicationAutocreate, SnapshotMode, TableKind};
 
@@ -126,7 +127,8 @@ fn record_differences(config: &Settings) -> impl Iterator<Item = String> {
             "Trace headers are sent even without an exporter, whereas Debezium sends them only if OpenTelemetry is installed.",
         ),
         (
-            config.context_headers.is_some(),
+            config.context_headers.is_some()
+                && config.changes.version >= DebeziumVersion::new(3, 4),
             "The four __debezium.context.* headers are sent, as in Debezium 3.4 and later; set extended.headers.enabled=false to omit them if consumers expect the record format of an older version.",
         ),
         (
@@ -153,6 +155,7 @@ fn record_differences(config: &Settings) -> impl Iterator<Item = String> {
 }
 
 fn postgres_differences(config: &PostgresSettings, raw: &RawConfig) -> Vec<String> {
+    let tables = &config.source.tables;
     let is_set = |key: &str| {
         raw.get(key)
             .is_some_and(|entry| !entry.text().trim().is_empty())
@@ -175,7 +178,16 @@ fn postgres_differences(config: &PostgresSettings, raw: &RawConfig) -> Vec<Strin
             "If an event cannot be sent, outboxd stops, reports the event's ID and position, and confirms all earlier events; Debezium's task fails permanently. outboxd resumes automatically once the cause is fixed.",
         ),
         (
-            true,
+            tables.names_unrouted(),
+            "For tables without the event router, truncates are not sent, and an audit or a replay sends each row as an insert with its present values.",
+        ),
+        (
+            config.source.autocreate == PublicationAutocreate::AllTables
+                && !tables.expected_operations().is_inserts_only(),
+            "A missing publication is created for the listed tables only, because publishing the updates or deletes of all tables makes them fail on any table without a primary key.",
+        ),
+        (
+            tables.has_router(),
             "An update that does not change the key of an outbox row is never sent, and a TRUNCATE never causes a failure.",
         ),
         (
@@ -229,11 +241,17 @@ pub(super) fn check_tables(config: &Connector, reader: &mut ConfigReader<'_>) {
     let names = names
         .into_iter()
         .filter(|(_, kind)| *kind == TableKind::SentAsItIs);
-    let names: Vec<String> = names.map(|(name, _)| name.to_string()).collect();
-    if !names.is_empty() {
+    let names = Vec::from_iter(names.map(|(name, _)| name));
+    let tables = &config.source.tables;
+    if let Some(option) = names
+        .iter()
+        .find_map(|name| tables.unsupported_option(name))
+        && tables.has_router()
+    {
+        let names = Vec::from_iter(names.iter().map(ToString::to_string));
         let message = format!(
-            "the event router's predicate does not match {}, so Debezium sends the changes unmodified; \
-             outboxd sends only outbox events, and does not start while such a table exists",
+            "the event router's predicate does not match {}, so Debezium sends change events; outboxd cannot \
+             send them because of {option}, and does not start while such a table exists",
             names.join(", ")
         );
         let remedy = format!(

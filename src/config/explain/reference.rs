@@ -13,7 +13,10 @@ const TOPICS: [(&str, &[&str]); 8] = [
     (GENERAL_TOPIC, &[]),
     ("Polling", &["poll"]),
     ("Cosmos DB", &["cosmos"]),
-    ("Records", &["message", "topic", "tracing", "apicurio"]),
+    (
+        "Records",
+        &["message", "topic", "tracing", "apicurio", "debezium"],
+    ),
     ("Kafka", &["kafka", "exactly"]),
     ("Service Bus", &["servicebus"]),
     (
@@ -143,6 +146,10 @@ fn format_cells(row: &OptionRow) -> [String; 5] {
             source_names(&sources),
             describe_effect(effect)
         ));
+    }
+    if let Some(status) = row.status_without_router {
+        let effect = describe_effect(&Effect::Status(status));
+        effects.push_str(&format!(". Without the event router: {effect}"));
     }
     let cells = [
         key,

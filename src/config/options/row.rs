@@ -19,6 +19,8 @@ pub(in crate::config) struct OptionRow {
     /// `exceptions` lists them.
     pub(super) sources: SourceSet,
     pub(super) exceptions: &'static [SourceOverride],
+    /// The status for change events, if the event router hides the option's effect.
+    pub(in crate::config) status_without_router: Option<Status>,
 }
 
 /// A custom effect for sources where the generic "does not apply" warning would be inaccurate.
@@ -69,6 +71,13 @@ impl Effect {
 impl OptionRow {
     pub(super) const fn with_exceptions(self, exceptions: &'static [SourceOverride]) -> Self {
         Self { exceptions, ..self }
+    }
+
+    pub(super) const fn without_router(self, status: Status) -> Self {
+        Self {
+            status_without_router: Some(status),
+            ..self
+        }
     }
 
     pub(in crate::config) fn effect(&self, source: SourceKind) -> Effect {

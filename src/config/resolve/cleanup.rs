@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::ConfigReader;
 use crate::config::options::names::MODE;
+use crate::model::Operations;
 use crate::router::MessageOptions;
 
 const KEY: &str = "outboxd.cleanup.after";
@@ -43,6 +44,19 @@ pub(super) fn check_message(reader: &mut ConfigReader<'_>, message: &MessageOpti
         let message = "rows are deleted only after their records are found, which needs a column as the \
                        id header, and a topic with at most one column and no field or filter";
         let fix = "remove this option and delete old rows with sql/cleanup.sql";
+        reader.problem(KEY, message, fix);
+    }
+}
+
+/// Refuses cleanup for a connector without the router if consumers would receive its deletes.
+pub(super) fn check_deletes(reader: &mut ConfigReader<'_>, wanted: Operations) {
+    if wanted.deletes && reader.is_set(KEY) {
+        let message =
+            "without the event router, each deleted row would be sent as a delete or a tombstone";
+        let skipped = if wanted.updates { "d,t" } else { "u,d,t" };
+        let fix = format!(
+            "remove this option or, if no consumer needs deletes, set skipped.operations={skipped}"
+        );
         reader.problem(KEY, message, fix);
     }
 }

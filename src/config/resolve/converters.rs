@@ -8,6 +8,7 @@ use crate::convert::{
 };
 use crate::model::DatabaseKind;
 
+const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 const SIMPLE_HEADER_CONVERTER: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
 
 /// The [`Converter`] in place of an Avro converter, for which that released enum has no variant. It
@@ -21,7 +22,11 @@ const AVRO_STAND_IN: Converter = Converter::Json {
 /// Resolves the converters. A role without a converter sends text unchanged. If a worker or a
 /// Connect converter is configured, headers use Connect's default converter
 /// (`WorkerConfig.HEADER_CONVERTER_CLASS_DEFAULT`).
-pub(super) fn options(reader: &mut ConfigReader<'_>, has_messages: bool) -> Option<Options> {
+pub(super) fn options(
+    reader: &mut ConfigReader<'_>,
+    has_messages: bool,
+    sends_changes: bool,
+) -> Option<Options> {
     let is_set = |key: &str| reader.text(key).is_some();
     let uses_connect_defaults =
         reader.raw().has_worker() || is_set("key.converter") || is_set("value.converter");
@@ -30,9 +35,24 @@ pub(super) fn options(reader: &mut ConfigReader<'_>, has_messages: bool) -> Opti
         .text("heartbeat.interval.ms")
         .is_some_and(|it| it != "0");
     let non_bytes = (has_heartbeats.then_some("heartbeats"))
-        .or(has_messages.then_some("logical decoding messages"));
-    let key = converter(reader, (Role::Key, "key.converter"), None, non_bytes);
-    let value = converter(reader, (Role::Value, "value.converter"), None, non_bytes);
+        .or(has_messages.then_some("logical decoding messages"))
+        .or(sends_changes.then_some("change events"));
+
+    // A change event is a structure, which cannot be sent unchanged.
+    let default = sends_changes.then_some(JSON_CONVERTER);
+    for key in ["key.converter", "value.converter"] {
+        if sends_changes && !reader.is_set(key) {
+            let message =
+                "this option is not set, so JsonConverter is used, as in Debezium's image";
+            let fix = format!(
+                "pass the Connect worker's file with --worker, or set {key}={JSON_CONVERTER}"
+            );
+            reader.warning(key, message, fix);
+        }
+    }
+
+    let key = converter(reader, (Role::Key, "key.converter"), default, non_bytes);
+    let value = converter(reader, (Role::Value, "value.converter"), default, non_bytes);
     let header = (Role::Header, "header.converter");
     let header = converter(reader, header, header_default, Some("headers"));
     let modes = modes(reader);

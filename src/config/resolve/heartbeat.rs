@@ -2,6 +2,7 @@
 
 use super::naming::naming;
 use crate::config::Heartbeat;
+use crate::config::debezium_version::has_version_1_names;
 use crate::config::reader::ConfigReader;
 use crate::convert;
 use crate::model::TopicName;
@@ -79,11 +80,7 @@ fn topic(reader: &mut ConfigReader<'_>, topic_prefix: &str) -> Option<TopicName>
 
 /// Warns that only Debezium 1 uses the old option, unless the file was written for that version.
 fn warn_about_old_prefix(reader: &mut ConfigReader<'_>) {
-    let is_for_version_1 = reader
-        .raw()
-        .display_key("topic.prefix")
-        .ends_with("server.name");
-    if !is_for_version_1 && reader.text(OLD_PREFIX) != reader.text(PREFIX) {
+    if !has_version_1_names(reader) && reader.text(OLD_PREFIX) != reader.text(PREFIX) {
         let message = "outboxd names the heartbeat topic with this prefix, but Debezium 2 and later ignore it";
         let fix = format!("rename the option to {PREFIX}, or remove it to use Debezium's topic");
         reader.warning(OLD_PREFIX, message, fix);

@@ -93,6 +93,16 @@ pub(super) fn options(reader: &mut ConfigReader<'_>, alias: Option<&str>) -> Opt
     })
 }
 
+/// Returns the options of a connector that sends change events, which names no column.
+pub(super) fn absent(reader: &mut ConfigReader<'_>) -> Option<Options> {
+    let columns = name_filter(reader, ["column.include.list", "column.exclude.list"]);
+    skips_updates(reader)?;
+    Some(Options {
+        columns: columns?,
+        ..Options::default()
+    })
+}
+
 fn column(reader: &mut ConfigReader<'_>, key: &str) -> Option<String> {
     if reader.configured_value(key) == Some("") {
         reader.problem(

@@ -2,6 +2,7 @@
 
 use super::ConfigReader;
 use crate::config::dialect::KeyConvention;
+use crate::model::DebeziumVersion;
 
 /// The versions of Apicurio's converter in Debezium's images (`connect-base/*/Dockerfile`).
 pub(super) const APICURIO_VERSIONS: &str =
@@ -48,6 +49,11 @@ fn flag(text: Option<&str>) -> Option<bool> {
 /// Returns whether the tag of Debezium's image implies version 3 of Apicurio's converter, or `None`
 /// if the image or its version is not known.
 pub(super) fn has_apicurio_3(reader: &ConfigReader<'_>) -> Option<bool> {
+    Some(image_version(reader)? >= DebeziumVersion::new(3, 6))
+}
+
+/// Returns the version in the tag of Debezium's image.
+pub(super) fn image_version(reader: &ConfigReader<'_>) -> Option<DebeziumVersion> {
     let image = reader.raw().container().get("image")?;
     let (repository, tag) = image.split('@').next()?.rsplit_once(':')?;
     let mut path = repository.rsplit('/');
@@ -56,8 +62,7 @@ pub(super) fn has_apicurio_3(reader: &ConfigReader<'_>) -> Option<bool> {
     else {
         return None;
     };
-    let mut numbers = tag.split(['.', '-']).map(|it| it.parse::<u32>().ok());
-    Some((numbers.next()??, numbers.next()??) >= (3, 6))
+    tag.parse().ok()
 }
 
 /// Returns whether Debezium's image loads its own copy of Apicurio's converter.

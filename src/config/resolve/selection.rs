@@ -1,115 +1,144 @@
-//! Determines which captured tables are outboxes.
+//! Determines which captured tables are outboxes, and which of them are sent without the router.
 
 use std::sync::Arc;
 
-use super::ConfigReader;
-use crate::config::ContextHeaders;
-use crate::model::{MatchError, SourceTopics};
-use crate::router::{
-    self, Chain, ChainError, HeaderSource, PreRouteOutcome, TransformHeader, TransformRecord,
+use super::{ConfigReader, changes, cleanup, unsupported};
+use crate::config::transforms::Transforms;
+use crate::model::{
+    ChangeOptions, DispositionResolver, Operations, SourceKind, SourceTopics, TableName,
+    TableSelection, TopicName, UnroutedTables,
 };
-use crate::source::postgres::{Disposition, DispositionResolver, TableSelection};
+use crate::router::{self, ChainError, TransformChain};
 
-/// The context that transforms receive for a table's changes.
-#[derive(Debug, Clone)]
+/// A connector's transforms, with what names the topic of a table's changes.
+#[derive(Clone)]
 pub(super) struct TransformContext {
+    pub(super) chain: Arc<TransformChain>,
     pub(super) topic_prefix: String,
     pub(super) topics: SourceTopics,
-    /// Whether changes carry Debezium's context headers.
-    pub(super) has_context: bool,
 }
 
 impl TransformContext {
-    fn change_for<'n>(&self, chain: &Chain, table: &dyn std::fmt::Display) -> TransformRecord<'n> {
-        let names = ContextHeaders::NAMES.iter().filter(|_| self.has_context);
-        let headers = names.enumerate().map(|(index, name)| TransformHeader {
-            name,
-            source: HeaderSource::Given(index),
-        });
-        TransformRecord {
-            topic: chain.source_topic(&self.topics, &self.topic_prefix, table),
-            headers: headers.collect(),
-            is_tombstone: false,
-            is_event: true,
+    fn source_topic(&self, table: &TableName) -> String {
+        self.chain
+            .source_topic(&self.topics, &self.topic_prefix, table)
+    }
+
+    /// Implements [`UnroutedTables::operations`].
+    fn operations(&self, table: &TableName, options: &ChangeOptions) -> Result<Operations, String> {
+        let topic = self.source_topic(table);
+        if let Some(alias) = self.chain.unknown_transform(&topic, None) {
+            return Err(format!("transforms.{alias}.type"));
         }
+
+        Ok(options.operations.without(Operations {
+            updates: false,
+            deletes: self.chain.drops_deletes(&topic, options.has_tombstones),
+        }))
     }
 }
 
-/// Selects the outbox tables: those that have the router's columns and whose changes reach the
-/// router. An unknown transform is allowed as long as it never applies to an event.
+/// Selects the tables that have the router's columns and whose changes reach the router. An unknown
+/// transform is allowed as long as it never applies to an event.
 pub(super) fn outboxes(
     reader: &mut ConfigReader<'_>,
     lists: TableSelection,
-    chain: &Arc<Chain>,
     router: &router::RouterSettings,
-    changes: TransformContext,
+    context: &TransformContext,
 ) -> TableSelection {
     // The ID column is excluded because every table has one. If column names are auto-detected,
     // only the table lists identify outboxes.
-    let has_explicit_columns = router.unnamed == router::AutoDetect::default();
+    let has_explicit_columns =
+        context.chain.has_router() && router.unnamed == router::AutoDetect::default();
     let columns = router.part_columns().iter().map(|(column, _)| column);
     let columns = columns.filter(|column| has_explicit_columns && *column != router.id_column);
     let columns = columns.map(str::to_owned).collect();
-    let route_table = {
-        let (chain, changes) = (Arc::clone(chain), changes.clone());
+
+    let disposition = {
+        let context = context.clone();
         DispositionResolver::new(move |table| {
-            route_table(&chain, changes.change_for(&chain, table))
+            context.chain.disposition(&context.source_topic(table))
         })
     };
-    let selection = lists.routed(columns, route_table);
+    let selection = lists.routed(columns, disposition);
+
     let names = selection.named_outboxes().unwrap_or_default();
-    let unknown_transforms = names
-        .iter()
-        .map(|name| find_unknown_transform(chain, changes.change_for(chain, name), router));
-    // If the transform applies to only some tables, they may not be outboxes. That is determined
-    // later from their columns.
-    let unknown_transforms: Option<Vec<Arc<str>>> = unknown_transforms.collect();
-    if let Some(alias) = unknown_transforms.as_deref().and_then(<[_]>::first) {
-        let message = ChainError::Unknown(Arc::clone(alias)).to_string();
-        let key = format!("transforms.{alias}.type");
-        let fix = "an outbox relay either does not need this transform or cannot replicate it";
-        reader.problem(&key, message, fix);
-    }
+    let topics = Vec::from_iter(names.iter().map(|name| context.source_topic(name)));
+    check_transforms(reader, &context.chain, &topics, router);
     selection
 }
 
-fn route_table<'c>(
-    chain: &'c Chain,
-    mut change: TransformRecord<'c>,
-) -> Result<Disposition, MatchError> {
-    let outcome = match chain.apply_before_router(&mut change) {
-        Ok(outcome) => outcome,
-        Err(ChainError::Match(error)) => return Err(error),
-        // An outbox table is rejected later because of the unknown transform. Other tables need
-        // neither the transform nor the router.
-        Err(ChainError::Unknown(_)) => match chain.router_accepts(&change)? {
-            true => PreRouteOutcome::Router,
-            false => PreRouteOutcome::PassedOver,
-        },
-    };
-    Ok(match outcome {
-        PreRouteOutcome::Router => Disposition::Routed,
-        PreRouteOutcome::PassedOver => Disposition::AsTheyAre,
-        PreRouteOutcome::Dropped => Disposition::Dropped,
-    })
+/// Refuses the transforms that cannot run on the routed tables with these source topics.
+fn check_transforms(
+    reader: &mut ConfigReader<'_>,
+    chain: &TransformChain,
+    topics: &[String],
+    router: &router::RouterSettings,
+) {
+    // What follows the router is judged by one sample topic.
+    let sample = router.topic_for("events").ok();
+    let sample = sample.as_ref().map(TopicName::as_str);
+
+    // If the transform applies to only some tables, they may not be outboxes. That is determined
+    // later from their columns.
+    let unknown = topics
+        .iter()
+        .map(|topic| chain.unknown_transform(topic, sample));
+    let unknown: Option<Vec<Arc<str>>> = unknown.collect();
+    if let Some(alias) = unknown.as_deref().and_then(<[_]>::first) {
+        let message = ChainError::Unknown(Arc::clone(alias)).to_string();
+        let fix = "an outbox relay either does not need this transform or cannot replicate it";
+        reader.problem(&format!("transforms.{alias}.type"), message, fix);
+    }
+
+    if reader.raw().source() != SourceKind::PostgresLog
+        && !topics.is_empty()
+        && topics.iter().all(|topic| chain.needs_envelope(topic))
+    {
+        let message = "a transform before the event router reads Debezium's change event, which outboxd builds \
+                       only from PostgreSQL's WAL";
+        let fix = "remove that transform, or keep this connector on Debezium";
+        reader.problem("transforms", message, fix);
+    }
 }
 
-/// Returns an unknown transform that applies to this table's events, either before the router or,
-/// judging by one sample topic, after it.
-fn find_unknown_transform<'c>(
-    chain: &'c Chain,
-    mut change: TransformRecord<'c>,
-    router: &router::RouterSettings,
-) -> Option<Arc<str>> {
-    let mut result = chain.apply_before_router(&mut change).map(|_| true);
-    if result.is_ok()
-        && let Ok(topic) = router.topic_for("events")
+/// Adds the tables that no router handles.
+///
+/// Beside a router, such a table need not exist. An unsupported option therefore refuses only the
+/// table, and not the file.
+pub(super) fn add_unrouted(
+    reader: &mut ConfigReader<'_>,
+    selection: TableSelection,
+    transforms: &Transforms,
+    options: Arc<ChangeOptions>,
+    context: TransformContext,
+) -> TableSelection {
+    let is_beside_router = !transforms.sends_changes();
+    if reader.raw().source() != SourceKind::PostgresLog
+        || is_beside_router && !reader.is_set("predicates")
     {
-        change.topic = topic.as_str().to_owned();
-        result = chain.apply_after_router(&mut change);
+        return selection;
     }
-    match result {
-        Err(ChainError::Unknown(alias)) => Some(alias),
-        _ => None,
+
+    let ((), refused_key) = reader.trial(|reader| {
+        changes::options(reader);
+        unsupported::check(reader, transforms);
+    });
+    let via_root = reader.text("publish.via.partition.root");
+    let selection = selection.with_unrouted(UnroutedTables {
+        is_beside_router,
+        publishes_via_root: via_root.is_some_and(|text| text.eq_ignore_ascii_case("true")),
+        operations: Arc::new(move |table: &TableName| match &refused_key {
+            Some(key) => Err(key.clone()),
+            None => context.operations(table, &options),
+        }),
+    });
+
+    if selection.names_unrouted() {
+        changes::ask_for_version(reader);
     }
+    if !is_beside_router {
+        cleanup::check_deletes(reader, selection.expected_operations());
+    }
+    selection
 }

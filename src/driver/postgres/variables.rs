@@ -69,7 +69,7 @@ pub(in crate::driver) fn runbook_variables(
     }
     let router = &config.router;
     // Without an event router, the column can be detected only in the table.
-    if !router.unnamed.id && !router.id_column.is_empty() {
+    if source.tables.has_router() && !router.unnamed.id && !router.id_column.is_empty() {
         add("ID_COLUMN", quote_if_needed(&router.id_column));
     }
     add("PGDATABASE", source.database.clone());

@@ -1,13 +1,14 @@
 //! `outboxd check` for the database of a connector that reads the WAL.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use crate::config::PostgresSettings;
 use crate::driver::Output;
 use crate::model::finding::{Finding, FindingSubject, Severity};
-use crate::model::{Cause, advice};
+use crate::model::{Cause, TopicName, advice};
 use crate::relay::cleanup::check_cleanup;
-use crate::relay::findings::SlotUse;
+use crate::relay::findings::{SlotUse, TopicSample};
 use crate::relay::wal::findings::conversion::check_unfinished_conversion;
 use crate::relay::wal::findings::existing_rows_warning;
 use crate::relay::wal::{
@@ -22,11 +23,11 @@ use crate::source::postgres::{
     Database, Facts, OutboxFacts, SlotOwner, SnapshotMode, StreamFacts, try_replication_login,
 };
 
-/// Returns the database findings and a sample of the routing column's values.
+/// Returns the database findings and what the tables show about the topics.
 pub(super) async fn check_database(
     config: &PostgresSettings,
     output: &dyn Output,
-) -> (Vec<Finding>, Vec<String>) {
+) -> (Vec<Finding>, TopicSample) {
     let source = &config.source;
     let store = WalStore::for_command(config);
     let inspection = async {
@@ -39,21 +40,21 @@ pub(super) async fn check_database(
     };
     let (database, facts, first_start, owner, state) = match inspection.await {
         Ok(result) => result,
-        Err(error) => return (vec![diagnose_login(&error, source)], Vec::new()),
+        Err(error) => return (vec![diagnose_login(&error, source)], TopicSample::default()),
     };
     let mut findings = Vec::from_iter(check_slot_owner(&owner, config));
     if findings.iter().any(|it| it.severity == Severity::Error) {
         // The fixes of other findings would alter the other connector's publication.
-        return (findings, Vec::new());
+        return (findings, TopicSample::default());
     }
     if let Some(unfinished) = check_unfinished_conversion(&first_start, &facts.stream, config) {
         // The other findings would take a missing slot for a first start or a loss.
-        return (vec![unfinished], Vec::new());
+        return (vec![unfinished], TopicSample::default());
     }
     let former = FormerPublication::find(&database, &store, &facts.stream).await;
     match former.map(|former| former?.check(&facts.stream, source)) {
         // Their fixes would give up the events that only the former publication has.
-        Ok(Some(refusal)) => return (vec![refusal], Vec::new()),
+        Ok(Some(refusal)) => return (vec![refusal], TopicSample::default()),
         result => findings.extend(or_unknown(
             result,
             "the slot was read with another publication",
@@ -120,10 +121,31 @@ pub(super) async fn check_database(
     if !is_slot_lost {
         findings.extend(check_preexisting_rows(&database, &facts, config).await);
     }
-    (
-        findings,
-        sample_route_values(&database, &facts, config).await,
-    )
+    let sample = TopicSample {
+        route_values: sample_route_values(&database, &facts, config).await,
+        table_topics: table_topics(&facts.stream, config),
+    };
+    (findings, sample)
+}
+
+/// Returns the topics of the tables without the event router, unless they depend on the row.
+fn table_topics(stream: &StreamFacts, config: &PostgresSettings) -> Vec<TopicName> {
+    let tables = &config.source.tables;
+    let chain = &config.transforms;
+
+    let names = stream.tables.iter().map(|outbox| &outbox.table.name);
+    let topics = names
+        .filter(|name| tables.is_unrouted(name))
+        .filter_map(|name| {
+            let topic = chain.source_topic(tables.source_topics(), &config.topic_prefix, name);
+            config
+                .router
+                .message()
+                .naming
+                .topic(chain.final_topic(&topic)?)
+                .ok()
+        });
+    Vec::from_iter(BTreeSet::from_iter(topics))
 }
 
 /// Reports what a slot that nobody has read cannot deliver.
@@ -227,6 +249,9 @@ async fn sample_route_values(
         return values;
     }
     for outbox in outboxes_with_data(database, facts).await {
+        if config.source.tables.is_unrouted(&outbox.table.name) {
+            continue;
+        }
         let router = config.router.with_detected_columns(&outbox.relation());
         let column = &router.route_column;
         values.extend(

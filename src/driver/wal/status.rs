@@ -12,7 +12,7 @@ use crate::model::{Cause, GapView, OldestEvent, SlotView};
 use crate::relay::findings::SlotUse;
 use crate::relay::wal::findings::conversion::check_unfinished_conversion;
 use crate::relay::wal::findings::{
-    AwaitedTable, add_recovery_slot, check_holding_slot, check_slot,
+    AwaitedTable, add_recovery_slot, check_holding_slot, check_omitted_operations, check_slot,
 };
 use crate::relay::wal::{check_standby_lag, has_held_position};
 use crate::relay::{
@@ -117,7 +117,12 @@ async fn fetch_status(
     let problems = refusal.iter().chain(&conversion).chain(&standby_finding);
     status.causes.extend(causes_of(problems.clone()));
     status.problems.extend(problems.map(Finding::to_string));
-    status.warnings = unchecked.iter().map(Finding::to_string).collect();
+    let omitted = check_omitted_operations(&facts.stream, source);
+    status
+        .causes
+        .extend(omitted.iter().filter_map(|finding| finding.cause));
+    let warnings = omitted.iter().chain(&unchecked);
+    status.warnings = warnings.map(Finding::to_string).collect();
     Ok(status)
 }
 

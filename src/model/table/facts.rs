@@ -22,6 +22,11 @@ pub struct TableFacts {
     pub(crate) default_values: HashMap<String, String>,
     /// The user-defined types of the columns, including those that only the stream still uses.
     pub(crate) types: HashMap<TypeOid, UserType>,
+    /// The distinct replica identities of an inspected outbox's partitions. `None` is FULL.
+    pub(crate) partition_identities: Vec<Option<Vec<String>>>,
+    /// Whether the connector's publication may include a whole schema. It is read only if updates or
+    /// deletes are wanted.
+    pub(crate) has_schema_in_publication: bool,
     /// The values that follow the columns in each row of a polled table.
     pub(crate) computed: Vec<ComputedValue>,
     /// The columns that are not converted as their PostgreSQL type is, by name.

@@ -218,9 +218,37 @@ impl TableSelection {
 
     /// Returns whether any table can be sent as change events. A pattern need not match such a table.
     pub(crate) fn has_unrouted(&self) -> bool {
+        self.unrouted.is_some() && (!self.lists.is_plain() || self.names_unrouted())
+    }
+
+    /// Returns whether the configuration alone shows that a table is sent as change events.
+    pub(crate) fn names_unrouted(&self) -> bool {
         let is_unrouted = |name: &TableName| self.is_unrouted(name);
-        self.unrouted.is_some()
-            && (!self.lists.is_plain() || self.lists.plain_names().iter().any(is_unrouted))
+        !self.has_router() || self.lists.plain_names().iter().any(is_unrouted)
+    }
+
+    /// Returns the wanted operations before the tables are known. Any name stands for a pattern.
+    pub(crate) fn expected_operations(&self) -> Operations {
+        let mut names = self.named_outboxes().unwrap_or_default();
+        if !self.lists.is_plain() && !self.has_router() {
+            names.push(TableName {
+                schema: "public".to_owned(),
+                name: "outbox".to_owned(),
+            });
+        }
+
+        let operations = names.iter().map(|name| self.wanted_operations(name));
+        operations.fold(Operations::INSERTS, Operations::union)
+    }
+
+    /// Returns whether cleanup may delete an outbox's rows. Its deletes must produce no record, and
+    /// a table that bypasses a router may hold the application's own data.
+    pub(crate) fn allows_cleanup(&self, table: &TableName) -> bool {
+        if self.has_router() {
+            !self.is_unrouted(table)
+        } else {
+            !self.wanted_operations(table).deletes
+        }
     }
 
     /// Returns whether an outbox with this name is sent as change events. Without a router, that
@@ -389,13 +417,16 @@ impl TableSelection {
         self.lists.is_plain().then(|| names.collect())
     }
 
-    /// Returns the outboxes that `table.include.list` lists by literal name.
+    /// Returns the outboxes that `table.include.list` lists by literal name, except those that
+    /// bypass a router.
     ///
     /// # Errors
     /// See [`kind`](Self::kind).
     pub fn named_outboxes(&self) -> Result<Vec<TableName>, MatchError> {
         let names = self.plain_names()?.into_iter();
-        let outboxes = names.filter(|(_, kind)| *kind == TableKind::Outbox);
+        let outboxes = names.filter(|(name, kind)| {
+            *kind == TableKind::Outbox && !(self.has_router() && self.is_unrouted(name))
+        });
         Ok(outboxes.map(|(name, _)| name).collect())
     }
 

@@ -31,9 +31,24 @@ pub(crate) async fn check_cleanup(
     let role = &config.source.user;
     for outbox in &stream.tables {
         let table = &outbox.table.name;
+        if !config.source.tables.allows_cleanup(table) {
+            findings.push(Finding::warning(
+                format!(
+                    "outboxd.cleanup.after will not delete rows from {table}, which is sent without the event router."
+                ),
+                advice("if it is an outbox, give it a connector of its own, with d in skipped.operations"),
+            ));
+            continue;
+        }
+
         let mut columns = outbox.columns.iter().map(|column| &column.column);
         let router = config.router.with_detected_columns(&outbox.relation());
-        let id = columns.find(|column| column.name == router.id_column);
+        let id_column = if config.source.tables.is_unrouted(table) {
+            outbox.facts.primary_key.first()
+        } else {
+            Some(&router.id_column)
+        };
+        let id = columns.find(|column| Some(&column.name) == id_column);
         let number_types = [
             TypeOid::INT2,
             TypeOid::INT4,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::config::{ContextHeaders, PostgresSettings, Settings};
+use crate::model::DebeziumVersion;
 use crate::relay::error::Failure;
 use crate::source::SourceOrigin;
 use crate::source::poll::interface::PollSource;
@@ -34,7 +35,9 @@ pub(crate) fn build_translator(
         Some(context) => {
             let values = [&context.logical_name, "0", origin.connector, run_id];
             let values = values.map(str::to_owned);
-            ContextHeaders::NAMES.into_iter().zip(values).collect()
+            let has_run_id = config.changes.version >= DebeziumVersion::new(3, 4);
+            let headers = ContextHeaders::NAMES.into_iter().zip(values);
+            headers.take(if has_run_id { 4 } else { 3 }).collect()
         }
     };
     let translator = EventTranslator::new(build_rules(config, origin, &context));

@@ -27,6 +27,9 @@ async fn search_outboxes(config: &PostgresSettings) -> Result<Vec<Finding>, Fail
     }
     let translator = translator(config, "")?;
     for outbox in database.polled_outboxes(&config.source, None).await?.tables {
+        if config.source.tables.is_unrouted(&outbox.table.name) {
+            continue;
+        }
         let column = translator.large_object_column(&outbox.relation(), &outbox.facts);
         let Some(column) = column.filter(|column| !column.is_certain()) else {
             continue;

@@ -12,20 +12,39 @@ use crate::model::{TopicName, advice};
 use crate::router;
 use crate::sink::CheckScope;
 
+/// What a database shows about the topics that a connector sends to.
+#[derive(Default)]
+pub(crate) struct TopicSample {
+    /// A sample of the route column's values.
+    pub(crate) route_values: Vec<String>,
+    /// The topics of the tables without the event router, after all transforms.
+    pub(crate) table_topics: Vec<TopicName>,
+}
+
+impl From<Vec<String>> for TopicSample {
+    fn from(route_values: Vec<String>) -> Self {
+        Self {
+            route_values,
+            table_topics: Vec::new(),
+        }
+    }
+}
+
 /// Runs the `database` check, which also samples the routing values, concurrently with the sink's,
 /// and merges their findings. `cleanup_after` is set if cleanup will read the topics.
 pub(crate) async fn check_with_sink(
     config: &Settings,
     cleanup_after: Option<Duration>,
-    database: impl Future<Output = (Vec<Finding>, Vec<String>)>,
+    database: impl Future<Output = (Vec<Finding>, TopicSample)>,
 ) -> Vec<Finding> {
     let (scope_tx, scope_rx) = oneshot::channel();
     let source = async {
-        let (mut findings, route_values) = database.await;
-        let (topics, routing_findings) = route_values_to_topics(&config.router, &route_values);
+        let (mut findings, sample) = database.await;
+        let (topics, routing_findings) =
+            route_values_to_topics(&config.router, &sample.route_values);
         // A sink without destinations does not wait for the scope.
         let _ = scope_tx.send(CheckScope {
-            topics: topics.clone(),
+            topics: [topics.as_slice(), sample.table_topics.as_slice()].concat(),
             dead_letter_topic: match &config.poison {
                 PoisonPolicy::DeadLetter(topic) => Some(topic.clone()),
                 PoisonPolicy::Stop => None,
@@ -36,7 +55,7 @@ pub(crate) async fn check_with_sink(
                 .map(|heartbeat| heartbeat.topic.clone()),
             cleanup_after,
         });
-        findings.extend(check_registries(config, &topics).await);
+        findings.extend(check_registries(config, &topics, &sample.table_topics).await);
         if config.sink.capabilities().has_destinations {
             findings.extend(routing_findings);
         }

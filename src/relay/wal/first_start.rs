@@ -96,6 +96,11 @@ impl<'c> FirstStart<'c> {
         facts: &FirstStartFacts,
         awaited: &AwaitedTable,
     ) -> Result<(), Failure> {
+        if awaited.defers_publication {
+            let wait = self.table_wait.wait_without_position(session, facts);
+            return Ok(wait.await?);
+        }
+
         let config = self.config;
         let source = &config.source;
         let report_blocker = blocker_reporter(source, self.status);
@@ -164,7 +169,8 @@ impl<'c> FirstStart<'c> {
             return Ok(None);
         }
 
-        if source.snapshot == SnapshotMode::NoData || stream.tables.is_empty() {
+        let skips_rows = source.snapshot == SnapshotMode::NoData && !self.table_wait.needs_snapshot;
+        if skips_rows || stream.tables.is_empty() {
             self.create_slot(&*session, held, count.as_deref()).await?;
             self.status
                 .record_unsent(UnsentReason::NotInSnapshot, total);

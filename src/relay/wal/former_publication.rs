@@ -3,6 +3,7 @@
 //! The server applies a publication as it was when each row was written. A new one therefore lacks
 //! the events that were already waiting, and the old one must be used until they have been sent.
 
+use super::findings::check_publishable;
 use crate::model::finding::Finding;
 use crate::model::{Cause, Xid, advice, sql};
 use crate::relay::gaps::wal::{Stored, WalStore};
@@ -66,6 +67,10 @@ impl FormerPublication {
     pub(crate) fn check(&self, stream: &StreamFacts, source: &SourceOptions) -> Option<Finding> {
         if self.is_covered != Some(false) {
             return None;
+        }
+
+        if let Some(refusal) = check_publishable(stream, source) {
+            return Some(refusal.with_cause(Cause::TableNotCaptured));
         }
 
         let old = &self.record.publication;

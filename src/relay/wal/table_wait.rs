@@ -40,6 +40,8 @@ pub(super) struct TableWait<'c> {
     status: &'c ConnectorStatus,
     /// The holding slot's position when it was last seen without an outbox.
     held: Option<Boundary>,
+    /// Whether a table was awaited without a position. Its rows are then newer than the connector.
+    pub(super) needs_snapshot: bool,
 }
 
 impl<'c> TableWait<'c> {
@@ -48,6 +50,7 @@ impl<'c> TableWait<'c> {
             config,
             status,
             held: None,
+            needs_snapshot: false,
         }
     }
 
@@ -93,6 +96,31 @@ impl<'c> TableWait<'c> {
             sleep(scale_interval(CHECK_INTERVAL)).await;
         }
 
+        self.status.set_starting();
+        Ok(())
+    }
+
+    /// Like [`Self::wait`], for a publication that can be created only with its tables.
+    pub(super) async fn wait_without_position(
+        &mut self,
+        database: &dyn SlotSession,
+        first_start: &FirstStartFacts,
+    ) -> Result<(), SourceError> {
+        self.needs_snapshot = true;
+        database.release_claim().await?;
+
+        loop {
+            let facts = database.facts(&self.config.source).await?;
+            let awaited = AwaitedTable::find(&facts, first_start, self.config);
+            let Some(awaited) = awaited.filter(|awaited| awaited.defers_publication) else {
+                break;
+            };
+            self.status.set_awaited_table(Some(awaited.describe()));
+            self.status.report_streaming(None);
+            sleep(scale_interval(CHECK_INTERVAL)).await;
+        }
+
+        self.status.set_awaited_table(None);
         self.status.set_starting();
         Ok(())
     }

@@ -14,7 +14,10 @@ use crate::model::finding::Severity;
 use crate::model::{PublicationName, TableName};
 use crate::relay::findings::SlotUse;
 use crate::relay::wal::findings::conversion::unconverted_slot;
-use crate::relay::wal::findings::{check_generated_identity, check_slot, replica_identity_sql};
+use crate::relay::wal::findings::{
+    check_generated_identity, check_omitted_operations, check_publishable, check_slot,
+    replica_identity_sql,
+};
 use crate::router;
 use crate::source::postgres::{
     Facts, OutboxFacts, Password, owned_publication_sql, quoted, state_publication_sql,
@@ -60,6 +63,11 @@ pub(super) fn plan_steps(
             return Err(error.to_string());
         }
     }
+    if let Some(refusal) = facts.and_then(|facts| check_publishable(&facts.stream, &config.source))
+    {
+        return Err(refusal.to_string());
+    }
+
     let tables = resolve_tables(facts, config)?;
     let mut steps: Vec<SetupStep> = tables
         .iter()
@@ -74,6 +82,12 @@ pub(super) fn plan_steps(
     steps.extend(plan_grant_steps(facts, &tables, rows, config));
     steps.extend(plan_identity_steps(facts, config)?);
     steps.push(plan_publication_step(facts, &tables, config));
+    // Its owner may have narrowed the publication on purpose, so `setup` does not widen it.
+    let omitted = facts.and_then(|facts| check_omitted_operations(&facts.stream, &config.source));
+    steps.extend(omitted.map(|finding| SetupStep {
+        is_notice: true,
+        ..step(finding.to_string(), None)
+    }));
     steps.push(plan_store_step(
         rows.has_store || is_superuser(facts),
         config,
@@ -100,6 +114,16 @@ fn resolve_tables<'f>(
         let to_entry = |outbox: &'f OutboxFacts| (outbox.table.name.clone(), Some(outbox));
         return Ok(existing.iter().map(to_entry).collect());
     }
+    if !config.source.tables.has_router() {
+        let fix = match facts {
+            Some(_) => "create the table, or correct table.include.list",
+            None => "connect as an administrator, with --as postgres://ADMIN@HOST",
+        };
+        return Err(format!(
+            "without the event router, the setup depends on the table's definition, and no table could be inspected; {fix}"
+        ));
+    }
+
     let names = config.source.tables.named_outboxes();
     let names = names.map_err(|error| error.to_string())?;
     if names.is_empty() && !config.source.has_messages_only() {
@@ -207,7 +231,7 @@ fn plan_grant_steps(
             (!existing.is_some_and(|outbox| outbox.may_select))
                 .then(|| substitute_role(select_sql)),
         ));
-        if config.capture.cleanup_after.is_some() {
+        if config.capture.cleanup_after.is_some() && source.tables.allows_cleanup(table) {
             let delete_sql = format!("GRANT DELETE ON {} TO debezium;", quoted(table));
             steps.push(step(
                 format!("DELETE on table {table}, for outboxd.cleanup.after"),
@@ -300,16 +324,12 @@ fn plan_publication_step(
         return create(format!("CREATE PUBLICATION {quoted_name};"));
     }
     let names: Vec<String> = tables.iter().map(publication_member).collect();
-    let mut sql = extract_statement(PUBLICATION_SQL, "CREATE PUBLICATION claims_outbox_pub")
+    let outboxes = facts.map_or(&[][..], |facts| facts.stream.tables.as_slice());
+    let parameters = config.source.publication_parameters(outboxes);
+    let sql = extract_statement(PUBLICATION_SQL, "CREATE PUBLICATION claims_outbox_pub")
+        .replace("publish = 'insert, update'", &parameters)
         .replace("claims_outbox_pub", &quoted_name)
         .replace("public.outbox", &names.join(", "));
-    let mut outboxes = tables.iter().filter_map(|(_, outbox)| *outbox);
-    if !outboxes.clone().all(OutboxFacts::can_publish_updates) {
-        sql = sql.replace("'insert, update'", "'insert'");
-    }
-    if outboxes.any(|outbox| outbox.table.partitioned) {
-        sql = sql.replace(");", ", publish_via_partition_root = true);");
-    }
     create(sql)
 }
 

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use postgres_protocol::escape::escape_identifier;
 
 use crate::config::PostgresSettings;
-use crate::model::{Fix, TableName, advice, sql};
+use crate::model::{Fix, Operations, TableName, advice, sql};
 use crate::relay::recovery_command;
 use crate::source::postgres::{
     Database, OutboxFacts, PublicationAutocreate, PublicationFacts, PublishedTable, SourceOptions,
@@ -59,7 +59,14 @@ pub(super) fn publish_only_inserts(
     stream: &StreamFacts,
     source: &SourceOptions,
 ) -> Fix {
-    if has_only_outboxes(publication, stream) {
+    let wanted = source.wanted_operations(&stream.tables);
+    if !wanted.is_inserts_only() {
+        advice(format!(
+            "give the table and any partitions a replica identity that has no generated column, has the columns of \
+             any row filter, and is within any column list; or, {} and check again",
+            skip_operations(Operations::INSERTS, wanted)
+        ))
+    } else if has_only_outboxes(publication, stream) {
         sql(set_option(source, "publish = 'insert'"))
     } else {
         advice("move the outbox to a publication of its own, with publish = 'insert'")
@@ -76,9 +83,17 @@ pub(crate) fn replica_identity_sql(
     {
         return None;
     }
+    Some(identity_sql(outbox))
+}
 
+/// Returns the SQL that sets the replica identity of an outbox and its partitions.
+pub(super) fn identity_sql(outbox: &OutboxFacts) -> String {
     // A primary key that is the identity already, and yet unusable, is deferrable.
-    let is_key_unused = outbox.primary_key && outbox.identity.as_ref().is_some_and(Vec::is_empty);
+    let is_key_unused = outbox.primary_key
+        && outbox
+            .identity
+            .as_ref()
+            .is_some_and(|columns| columns.is_empty() || outbox.table.usable_identity);
     let identity = if is_key_unused { "DEFAULT" } else { "FULL" };
 
     // Partitions do not inherit the setting.
@@ -90,9 +105,7 @@ pub(crate) fn replica_identity_sql(
         .chain([&outbox.table.name]);
     let statements =
         names.map(|name| format!("ALTER TABLE {} REPLICA IDENTITY {identity};", quoted(name)));
-    Some(Database::with_lock_timeout(
-        &Vec::from_iter(statements).join("\n"),
-    ))
+    Database::with_lock_timeout(&Vec::from_iter(statements).join("\n"))
 }
 
 /// Returns the SQL that sets a publication-wide option.
@@ -101,17 +114,31 @@ pub(super) fn set_option(source: &SourceOptions, option: &str) -> String {
     format!("ALTER PUBLICATION {name} SET ({option});")
 }
 
-/// Returns the SQL that adds inserts to the published operations.
-pub(super) fn publish_inserts(source: &SourceOptions, publication: &PublicationFacts) -> String {
-    let operations = [
-        (true, "insert"),
-        (publication.updates, "update"),
-        (publication.deletes, "delete"),
-        (publication.truncates, "truncate"),
-    ];
-    let operations = operations.iter().filter(|(is_published, _)| *is_published);
-    let operations: Vec<&str> = operations.map(|(_, operation)| *operation).collect();
-    set_option(source, &format!("publish = '{}'", operations.join(", ")))
+/// Returns the SQL that adds inserts and these operations to the published ones.
+pub(super) fn publish(
+    source: &SourceOptions,
+    publication: &PublicationFacts,
+    added: Operations,
+) -> String {
+    let operations = publication.operations().union(added).publish_list();
+    let truncates = if publication.truncates {
+        ", truncate"
+    } else {
+        ""
+    };
+    set_option(source, &format!("publish = '{operations}{truncates}'"))
+}
+
+/// Returns the advice to do without the wanted operations that are not available.
+pub(super) fn skip_operations(available: Operations, wanted: Operations) -> String {
+    let omitted = wanted.without(available);
+    let kept = wanted.without(omitted);
+    format!(
+        "if no consumer needs {}, set skipped.operations={}{}t",
+        omitted.describe_others().unwrap_or("them"),
+        if kept.updates { "" } else { "u," },
+        if kept.deletes { "" } else { "d," }
+    )
 }
 
 /// Returns the SQL that changes how one table is published. `SET TABLE` would remove all other

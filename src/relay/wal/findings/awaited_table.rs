@@ -3,6 +3,9 @@
 //! Waiting is of use only if the future table's first event reaches the stream. That takes a
 //! publication of all tables, or of the table's schema. Such a publication is created only if the file
 //! asks for it, or for a registered connector, for which Debezium would create it too.
+//!
+//! Updates and deletes are never published for all tables. A connector that wants them waits
+//! without a position, and begins with a snapshot.
 
 use super::{other_tables, table};
 use crate::config::PostgresSettings;
@@ -19,6 +22,8 @@ pub(crate) struct AwaitedTable {
     errors: Vec<Finding>,
     /// The listed tables that exist, but lack a column.
     pub(crate) incomplete: Vec<TableName>,
+    /// Whether the publication, and therefore any position, has to wait for the table too.
+    pub(crate) defers_publication: bool,
 }
 
 impl AwaitedTable {
@@ -35,7 +40,7 @@ impl AwaitedTable {
 
         // A script registers its connector without knowing how far the migrations have come. In a
         // file, a missing column is more likely to be a mistake.
-        let awaited = Self::from_tables(stream, config)?;
+        let mut awaited = Self::from_tables(stream, config)?;
         let is_registered = registered_name(&config.file).is_some();
         if !is_registered && !awaited.incomplete.is_empty() {
             return None;
@@ -47,7 +52,10 @@ impl AwaitedTable {
                 let autocreate = config.source.autocreate;
                 let is_allowed = autocreate == PublicationAutocreate::AllTables
                     || autocreate == PublicationAutocreate::Unsaid && is_registered;
-                is_allowed && facts.role.as_ref().is_some_and(|role| role.superuser)
+                let is_superuser = facts.role.as_ref().is_some_and(|role| role.superuser);
+                let wanted = config.source.tables.expected_operations();
+                awaited.defers_publication = !wanted.is_inserts_only();
+                is_allowed && (is_superuser || awaited.defers_publication)
             }
         };
         is_published.then_some(awaited)
@@ -120,12 +128,17 @@ impl AwaitedTable {
 
     /// Turns the errors that the wait is expected to end into warnings.
     pub(super) fn tolerate(&self, findings: &mut [Finding]) {
+        let consequence = if self.defers_publication {
+            " `run` waits for the table, and then publishes it and sends its rows. It cannot send a row that is \
+             deleted before then."
+        } else {
+            " `run` secures its position, and waits for the outbox."
+        };
+
         for finding in findings {
             if self.errors.contains(finding) {
                 finding.severity = Severity::Warning;
-                finding
-                    .what
-                    .push_str(" `run` secures its position, and waits for the outbox.");
+                finding.what.push_str(consequence);
             }
         }
     }

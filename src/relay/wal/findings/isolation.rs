@@ -4,6 +4,7 @@
 //! is in the stream but cannot be delivered stops the stream when it is reached (rule R12).
 
 use super::new_outboxes::NewOutboxes;
+use super::operations::check_omitted_operations;
 use super::{other_tables, publication, published, table};
 use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, Severity};
@@ -40,7 +41,7 @@ impl ScopedFindings {
 /// Findings in which the errors of single outboxes have become warnings.
 pub(in crate::relay::wal) struct Isolated {
     pub(in crate::relay::wal) findings: Vec<Finding>,
-    /// The former errors for which no gap opens.
+    /// The former errors for which no gap opens, and the operations that the publication omits.
     pub(in crate::relay::wal) problems: Vec<Problem>,
 }
 
@@ -88,7 +89,9 @@ pub(super) fn isolate(
         true => usable_outboxes(stream, config),
         false => Vec::new(),
     };
-    let mut problems = Vec::new();
+    let omitted = check_omitted_operations(stream, &config.source);
+    let omitted = omitted.map(|finding| Problem::new(Cause::TableAtRisk, finding.to_string()));
+    let mut problems = Vec::from_iter(omitted);
     let errors = findings.0.iter_mut().filter(|(_, it)| is_error(it));
     for (scope, finding) in errors.filter(|_| !usable.is_empty()) {
         match scope {

@@ -99,9 +99,19 @@ fn format_ignored(others: &[&OtherTable], reason: IgnoreReason) -> String {
 
 /// Reports tables for which Debezium sends raw changes, which consumers would no longer receive.
 fn unrouted_tables_finding(others: &[&OtherTable], config: &PostgresSettings) -> Option<Finding> {
+    let option = config
+        .source
+        .tables
+        .unsupported_option(&others.first()?.name);
+    let reason = match option.filter(|_| config.source.tables.has_include_list()) {
+        Some(option) => {
+            format!("outboxd does not support this value of {option} without the event router")
+        }
+        None => "outboxd does so only for the tables in table.include.list".to_owned(),
+    };
     let finding = Finding::error(
         format!(
-            "Debezium sends every change to {} unmodified (topics {}), but outboxd sends only outbox events.",
+            "Debezium sends every change to {} unmodified (topics {}), but {reason}.",
             names(others),
             topics(others, config)
         ),
@@ -110,7 +120,7 @@ fn unrouted_tables_finding(others: &[&OtherTable], config: &PostgresSettings) ->
             exclusion_advice(others, config)
         )),
     );
-    (!others.is_empty()).then(|| finding.defer_to_stream())
+    Some(finding.defer_to_stream())
 }
 
 /// Reports outboxes whose rows Debezium does not treat as events.
@@ -135,7 +145,7 @@ fn unmatched_predicate_finding(
 
 fn resembles_outbox(other: &OtherTable, config: &PostgresSettings) -> bool {
     let has_column = |name: &str| other.columns.iter().any(|column| column == name);
-    config.source.tables.resembles_outbox(has_column)
+    config.source.tables.has_router() && config.source.tables.resembles_outbox(has_column)
 }
 
 /// Returns the topic names before routing.

@@ -1,15 +1,15 @@
 //! Findings about the publication.
 
 use super::alteration::{
-    create_with_setup, is_created_on_startup, publish_inserts, publish_only_inserts,
-    replica_identity_sql,
+    create_with_setup, is_created_on_startup, publish, publish_only_inserts, replica_identity_sql,
 };
 use super::isolation::{ErrorScope, ScopedFindings};
 use super::new_outboxes::NewOutboxes;
+use super::operations::{check_omitted_operations, check_publishable};
 use super::published;
 use crate::config::PostgresSettings;
-use crate::model::advice;
 use crate::model::finding::Finding;
+use crate::model::{Operations, advice};
 use crate::relay::recovery_command;
 use crate::relay::wal::findings::slot_use::sql_with_recovery_hint;
 use crate::source::postgres::{
@@ -46,13 +46,17 @@ pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> Scope
         let finding = Finding::error(
             format!("Publication {name} does not publish inserts, so no events will be sent."),
             sql_with_recovery_hint(
-                publish_inserts(source, publication),
+                publish(source, publication, Operations::INSERTS),
                 stream,
                 &missed_events_advice(config),
             ),
         );
         findings.add(ErrorScope::Connector, [finding]);
     }
+    findings.add(
+        ErrorScope::Connector,
+        check_omitted_operations(stream, source),
+    );
     let new_outboxes = NewOutboxes::find(stream, config);
     for outbox in &stream.tables {
         match new_outboxes.contains(outbox) {
@@ -69,7 +73,10 @@ pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> Scope
         findings.add(ErrorScope::Connector, [newer_than_slot_finding(source)]);
     }
     if findings.0.is_empty() {
-        let message = format!("Publication {name} publishes inserts for every outbox table.");
+        let others = source.wanted_operations(&stream.tables).describe_others();
+        let others = others.map_or_else(String::new, |others| format!(", and also {others}"));
+        let message =
+            format!("Publication {name} publishes inserts for every outbox table{others}.");
         findings.add(ErrorScope::Connector, [Finding::ok(message)]);
     }
     findings
@@ -78,6 +85,9 @@ pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> Scope
 fn missing_publication_finding(stream: &StreamFacts, config: &PostgresSettings) -> Finding {
     let source = &config.source;
     let name = &source.publication;
+    if let Some(refusal) = check_publishable(stream, source) {
+        return refusal;
+    }
     if stream.slot.is_some() {
         let slot = &source.slot;
         return Finding::error(

@@ -94,10 +94,12 @@ fn check_row_filter(
         ),
         _ => String::new(),
     };
+    let wanted = config.source.wanted_operations(&stream.tables);
     // The filter may be one of several shards, so no fix removes it.
     let fix = if side_effect.is_empty() {
         advice("check that another connector sends the other rows")
-    } else if has_only_outboxes(publication, stream)
+    } else if wanted.is_inserts_only() && has_only_outboxes(publication, stream)
+        || outbox.table.partitioned
         || table.has_column_list
         || outbox.refused_identity_columns().next().is_some()
     {

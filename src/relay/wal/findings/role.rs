@@ -130,7 +130,7 @@ fn check_publication_creation(
         return None;
     }
 
-    let reason = if source.autocreate == PublicationAutocreate::AllTables {
+    let reason = if source.publishes_all_tables(&stream.tables) {
         " (publication.autocreate.mode=all_tables requires a superuser)"
     } else if role.may_create && stream.tables.iter().all(|outbox| outbox.owned) {
         return None;

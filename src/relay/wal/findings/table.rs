@@ -1,6 +1,7 @@
 //! Findings about the outbox tables and their columns.
 
 use super::isolation::{ErrorScope, ScopedFindings};
+use super::unrouted;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Relation, TableName, advice};
@@ -44,10 +45,14 @@ pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> Scope
         );
         findings.add(ErrorScope::BlockedOutbox, check_structure(outbox, config));
         if findings.0.len() == initial_len {
-            let message = format!(
-                "Table {} has every column that the router and the converters need.",
-                outbox.table.name
-            );
+            let name = &outbox.table.name;
+            let message = if config.source.tables.is_unrouted(name) {
+                format!(
+                    "Table {name} is sent without the event router, and its columns can be converted."
+                )
+            } else {
+                format!("Table {name} has every column that the router and the converters need.")
+            };
             findings.add(ErrorScope::Connector, [Finding::ok(message)]);
         }
     }
@@ -67,13 +72,24 @@ pub(super) fn check_outbox(
 
 fn check_structure(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Finding> {
     let mut findings = Vec::from_iter(check_child_tables(outbox, config));
-    findings.extend(check_columns(outbox, config));
-    findings.extend(check_primary_key(outbox, config));
+    if config.source.tables.is_unrouted(&outbox.table.name) {
+        findings.extend(unrouted::findings(outbox, config));
+    } else {
+        findings.extend(check_columns(outbox, config));
+        findings.extend(check_primary_key(outbox, config));
+    }
     findings
 }
 
 pub(super) fn no_outbox_finding(stream: &StreamFacts, config: &PostgresSettings) -> Finding {
     let source = &config.source;
+    let has_router = source.tables.has_router();
+    if !has_router && !stream.others.is_empty() {
+        return Finding::error(
+            "Every table that table.include.list matches is ignored, so there is nothing to send.",
+            advice("correct table.include.list, outboxd.tables.ignored or the transforms"),
+        );
+    }
     if !stream.others.is_empty() || !source.tables.has_include_list() {
         return Finding::error(
             format!(
@@ -94,7 +110,11 @@ pub(super) fn no_outbox_finding(stream: &StreamFacts, config: &PostgresSettings)
             source.database,
             rename_hint(stream, config)
         ),
-        advice("create the table (`outboxd setup` prints the SQL), or correct table.include.list"),
+        advice(if has_router {
+            "create the table (`outboxd setup` prints the SQL), or correct table.include.list"
+        } else {
+            "create the table, or correct table.include.list"
+        }),
     )
 }
 
@@ -259,6 +279,10 @@ pub(super) fn check_missing_columns(
     outbox: &OutboxFacts,
     config: &PostgresSettings,
 ) -> Vec<Finding> {
+    if config.source.tables.is_unrouted(&outbox.table.name) {
+        return Vec::new();
+    }
+
     let router = config.router.with_detected_columns(&outbox.relation());
     let has_column = |name: &str| {
         let mut columns = outbox.columns.iter();

@@ -48,12 +48,7 @@ impl Database {
         &self,
         options: &SourceOptions,
     ) -> Result<FirstStartFacts, SourceError> {
-        const OPERATION: &str = "looking up the publication's schemas";
-        let publication = options.publication.as_str();
-        let schemas = self
-            .query(OPERATION, PUBLISHED_SCHEMAS_QUERY, &[&publication])
-            .await;
-        let schemas = match schemas {
+        let schemas = match self.published_schemas(options).await {
             // They decide only whether a first start holds a position for a future table.
             Err(error) if error.is_refusal() => {
                 self.slot_facts(&options.slot).await?.ok_or(error)?;
@@ -70,8 +65,21 @@ impl Database {
             original_slot: find_original_slot(self, &options.slot).await?,
             holding_slot: self.slot_facts(&options.slot.holding()).await?,
             recovery_slot: recovery_slot.filter(SlotFacts::is_in_this_database),
-            published_schemas: schemas.iter().map(|row| row.get(0)).collect(),
+            published_schemas: schemas,
         })
+    }
+
+    /// Returns the schemas whose present and future tables are all in the publication.
+    pub(super) async fn published_schemas(
+        &self,
+        options: &SourceOptions,
+    ) -> Result<Vec<String>, SourceError> {
+        const OPERATION: &str = "looking up the publication's schemas";
+        let publication = options.publication.as_str();
+        let rows = self
+            .query(OPERATION, PUBLISHED_SCHEMAS_QUERY, &[&publication])
+            .await?;
+        Ok(rows.iter().map(|row| row.get(0)).collect())
     }
 
     /// Returns whether each of these is an ordinary, logged table that this transaction or a later

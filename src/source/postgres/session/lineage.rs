@@ -36,6 +36,8 @@ pub(crate) struct KnownOutboxes {
     /// The cluster in which the OIDs are valid.
     system: String,
     names: BTreeMap<RelationId, TableName>,
+    /// The distinct lists of the outboxes' columns, each with one outbox that has it.
+    column_lists: BTreeMap<Vec<String>, TableName>,
 }
 
 impl KnownOutboxes {
@@ -55,6 +57,30 @@ impl KnownOutboxes {
         let tables = outboxes.iter().map(|outbox| &outbox.table);
         self.names
             .extend(tables.map(|table| (table.id, table.name.clone())));
+
+        for outbox in outboxes {
+            let columns = outbox
+                .columns
+                .iter()
+                .map(|column| column.column.name.clone());
+            self.column_lists
+                .insert(columns.collect(), outbox.table.name.clone());
+        }
+    }
+
+    /// Returns whether a table has most of an outbox's columns. Where no router names them, they
+    /// are all the columns of a known outbox.
+    fn resembles_outbox(
+        &self,
+        selection: &TableSelection,
+        has_column: impl Fn(&str) -> bool,
+    ) -> bool {
+        let uses_selection = selection.has_router() || self.column_lists.is_empty();
+        uses_selection && selection.resembles_outbox(&has_column)
+            || self.column_lists.iter().any(|(columns, outbox)| {
+                let shared = columns.iter().filter(|column| has_column(column));
+                selection.is_unrouted(outbox) && shared.count() * 2 > columns.len()
+            })
     }
 
     pub(crate) fn ids(&self) -> impl Iterator<Item = RelationId> {
@@ -78,8 +104,14 @@ impl KnownOutboxes {
             return Ok(Some(Lineage::ByName));
         }
         Ok(
-            match (self.names.get(id), selection.resembles_outbox(has_column)) {
+            match (
+                self.names.get(id),
+                self.resembles_outbox(selection, has_column),
+            ) {
                 (Some(outbox), true) => Some(Lineage::Outbox(outbox.clone())),
+                (Some(outbox), false) if selection.is_unrouted(outbox) => {
+                    Some(Lineage::Outbox(outbox.clone()))
+                }
                 (Some(outbox), false) => Some(Lineage::Ambiguous(outbox.clone())),
                 (None, true) => None,
                 (None, false) => Some(Lineage::ByName),
@@ -131,7 +163,9 @@ impl KnownOutboxes {
         histories: &TableHistories,
     ) -> Result<Lineage, SourceError> {
         let has_columns = |table: &&NameHistory| {
-            selection.resembles_outbox(|name| table.columns.iter().any(|column| column == name))
+            self.resembles_outbox(selection, |name| {
+                table.columns.iter().any(|column| column == name)
+            })
         };
         let Some(NameHistory { name, .. }) = histories.tables.get(&id).filter(has_columns) else {
             return Ok(Lineage::ByName);

@@ -2,6 +2,7 @@
 
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
+use crate::model::Operations;
 use crate::source::postgres::session::inspect::{StreamFacts, slot_mark};
 use crate::source::postgres::session::slot_record::{NO_RECORD, rewrite_record_sql};
 use crate::source::postgres::{Database, PublicationAutocreate, SourceError, SourceOptions};
@@ -10,35 +11,68 @@ use crate::source::table::OutboxFacts;
 /// Returns the statement that creates the publication, following Debezium's semantics for
 /// `publication.autocreate.mode` (`PostgresReplicationConnection.initPublication`).
 ///
-/// Inserts are always published. If every table has a usable replica identity, updates are also
-/// published, so that outboxd can warn about them. No other operations are published, because
-/// publishing updates or deletes for a table without a replica identity makes the application's
-/// statements fail.
+/// Publishing updates or deletes for a table without a replica identity makes the application's
+/// statements fail. They are therefore published only for a list of tables that all have one.
 pub fn publication_creation(options: &SourceOptions, tables: &[OutboxFacts]) -> String {
     let name = escape_identifier(options.publication.as_str());
-    // Publish partition rows under the root table's name.
-    let via_root = match tables.iter().any(|outbox| outbox.table.partitioned) {
-        true => ", publish_via_partition_root = true",
-        false => "",
-    };
-    match options.autocreate {
-        // Existing or future tables may lack a replica identity.
-        PublicationAutocreate::AllTables => {
-            format!("CREATE PUBLICATION {name} FOR ALL TABLES WITH (publish = 'insert'{via_root});")
+    if options.publishes_all_tables(tables) {
+        let via_root = options.via_root_parameter(tables);
+        return format!(
+            "CREATE PUBLICATION {name} FOR ALL TABLES WITH (publish = 'insert'{via_root});"
+        );
+    }
+
+    // Logical decoding messages do not need a table in the publication.
+    if tables.is_empty() {
+        return format!("CREATE PUBLICATION {name};");
+    }
+    format!(
+        "CREATE PUBLICATION {name} FOR TABLE {} WITH ({});",
+        format_table_list(tables),
+        options.publication_parameters(tables)
+    )
+}
+
+impl SourceOptions {
+    /// Returns whether a new publication is FOR ALL TABLES, instead of listing these outboxes.
+    pub(crate) fn publishes_all_tables(&self, outboxes: &[OutboxFacts]) -> bool {
+        self.autocreate == PublicationAutocreate::AllTables
+            && self.wanted_operations(outboxes).is_inserts_only()
+    }
+
+    /// Returns the parameters of a new publication that lists these outboxes.
+    pub(crate) fn publication_parameters(&self, outboxes: &[OutboxFacts]) -> String {
+        let mut operations = Operations::INSERTS;
+        if outboxes.iter().all(OutboxFacts::can_publish_updates) {
+            operations = self.wanted_operations(outboxes);
+            // The router warns about updates.
+            operations.updates |= self.tables.has_router();
         }
-        // Logical decoding messages do not need a table in the publication.
-        _ if tables.is_empty() => format!("CREATE PUBLICATION {name};"),
-        PublicationAutocreate::Filtered
-        | PublicationAutocreate::Unsaid
-        | PublicationAutocreate::Disabled
-        | PublicationAutocreate::NoTables => format!(
-            "CREATE PUBLICATION {name} FOR TABLE {} WITH (publish = '{}'{via_root});",
-            format_table_list(tables),
-            match tables.iter().all(OutboxFacts::can_publish_updates) {
-                true => "insert, update",
-                false => "insert",
-            },
-        ),
+
+        let via_root = self.via_root_parameter(outboxes);
+        format!("publish = '{}'{via_root}", operations.publish_list())
+    }
+
+    /// Publishes the rows of partitions under their root's name, unless Debezium would send each
+    /// partition to a topic of its own.
+    fn via_root_parameter(&self, outboxes: &[OutboxFacts]) -> &'static str {
+        let tables = &self.tables;
+        let is_requested = tables
+            .unrouted()
+            .is_some_and(|rules| rules.publishes_via_root);
+        let has_own_topics = |outbox: &OutboxFacts| {
+            let mut partitions = outbox.partitions.iter();
+            !is_requested
+                && tables.is_unrouted(&outbox.table.name)
+                && partitions.any(|partition| tables.includes(&partition.name) == Ok(true))
+        };
+
+        let mut partitioned = outboxes.iter().filter(|outbox| outbox.table.partitioned);
+        if partitioned.all(has_own_topics) {
+            ""
+        } else {
+            ", publish_via_partition_root = true"
+        }
     }
 }
 

@@ -18,6 +18,10 @@ pub(super) fn check_unpublished_columns(
     stream: &StreamFacts,
     config: &PostgresSettings,
 ) -> Vec<Finding> {
+    if config.source.tables.is_unrouted(&outbox.table.name) {
+        return Vec::new();
+    }
+
     let check_column = |(name, option): (&str, &'static str)| {
         let mut columns = outbox.columns.iter();
         let column = columns.find(|column| column.column.name == name && !column.published)?;
@@ -122,6 +126,8 @@ pub(super) fn extend_column_list(
         identity => {
             let router = config.router.with_detected_columns(&outbox.relation());
             let router_columns = required_columns(&router).into_iter().map(|(name, _)| name);
+            let is_routed = !source.tables.is_unrouted(&outbox.table.name);
+            let router_columns = router_columns.filter(|_| is_routed);
             let identity = identity.iter().flatten().map(String::as_str);
             let mut columns = table.columns.clone().unwrap_or_default();
             for column in router_columns.chain(identity) {

@@ -16,13 +16,13 @@ pub(super) fn check_missing_identity(
     config: &PostgresSettings,
 ) -> Option<Finding> {
     let statements = affected_statements(publication)?;
+    let wanted = config.source.wanted_operations(&stream.tables);
+    let can_narrow = wanted.is_inserts_only() && has_only_outboxes(publication, stream);
     let fix = match replica_identity_sql(outbox, publication) {
-        Some(identity) if outbox.primary_key || !has_only_outboxes(publication, stream) => {
-            sql(identity)
-        }
+        Some(identity) if outbox.primary_key || !can_narrow => sql(identity),
         _ => publish_only_inserts(publication, stream, &config.source),
     };
-    let qualifier = if outbox.table.usable_identity {
+    let qualifier = if outbox.has_identity() {
         " without a generated column"
     } else {
         ""

@@ -3,13 +3,14 @@
 use std::collections::{HashMap, HashSet};
 
 use super::PublicationFacts;
+use super::identity::add_identity_facts;
 use super::outbox::inspect_outboxes;
 use crate::model::TableName;
 use crate::source::postgres::{
     CapturedTable, Database, IgnoreReason, PublicationAutocreate, SourceError, SourceOptions,
     TableKind,
 };
-use crate::source::table::{Generated, OutboxFacts};
+use crate::source::table::OutboxFacts;
 
 /// A captured table that is not an outbox.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,42 +30,6 @@ impl OutboxFacts {
             false => format!("ONLY {}", self.table.quoted()),
         }
     }
-
-    /// Returns whether the application can still update the table once its updates are published.
-    ///
-    /// Partitions inherit a primary key, but no other replica identity. From version 18, PostgreSQL
-    /// refuses an identity that has an unpublished generated column.
-    pub(crate) fn can_publish_updates(&self) -> bool {
-        let has_generated_identity = self.columns.iter().any(|column| {
-            let identity = self.identity.as_ref();
-            column.generated.is_some()
-                && identity.is_none_or(|names| names.contains(&column.column.name))
-        });
-        let covers_partitions = self.primary_key || !self.table.partitioned;
-
-        self.table.usable_identity && covers_partitions && !has_generated_identity
-    }
-
-    /// Returns the generated columns that PostgreSQL 18 and later refuse in a replica identity, because
-    /// the publication omits them.
-    pub(crate) fn refused_identity_columns(&self) -> impl Iterator<Item = &String> {
-        let refused = self.columns.iter().filter(|column| {
-            !column.published && !matches!(column.generated, None | Some(Generated::Unpublishable))
-        });
-        refused.map(|column| &column.column.name)
-    }
-
-    /// Returns whether the table's replica identity makes the application's updates or deletes fail
-    /// while the table is in this publication.
-    pub(crate) fn lacks_identity_for(&self, publication: &PublicationFacts) -> bool {
-        let identity = self.identity.as_ref();
-        let has_refused_column = self
-            .refused_identity_columns()
-            .any(|name| identity.is_none_or(|names| names.contains(name)));
-
-        (publication.updates || publication.deletes)
-            && (!self.table.usable_identity || has_refused_column)
-    }
 }
 
 /// Splits the captured tables into outboxes and others. Partitions of an outbox are not listed
@@ -76,11 +41,23 @@ pub(super) async fn find_outboxes(
     publication: Option<&PublicationFacts>,
     role: Option<&str>,
 ) -> Result<(Vec<OutboxFacts>, Vec<OtherTable>), SourceError> {
+    let would_publish = |name: &TableName| match publication {
+        // In filtered mode, Debezium replaces the publication's table list.
+        Some(publication) => {
+            options.autocreate == PublicationAutocreate::Filtered || publication.has(name)
+        }
+        None => true,
+    };
+    // Beside a router, such a table is not an outbox that the publication must have.
+    let is_left_out = |name: &TableName| {
+        options.tables.has_router() && options.tables.is_unrouted(name) && !would_publish(name)
+    };
+
     let (mut outboxes, mut others) = (Vec::new(), Vec::new());
     for (table, kind, columns) in classify_tables(database, tables, options).await? {
         let name = table.name.clone();
         match kind {
-            TableKind::Outbox => outboxes.push(table),
+            TableKind::Outbox if !is_left_out(&name) => outboxes.push(table),
             TableKind::Foreign => {}
             kind => others.push((
                 table,
@@ -107,13 +84,7 @@ pub(super) async fn find_outboxes(
         others = rest;
     }
     let mut outbox_facts = inspect_outboxes(database, outboxes, role).await?;
-    let would_publish = |name: &TableName| match publication {
-        // In filtered mode, Debezium replaces the publication's table list.
-        Some(publication) => {
-            options.autocreate == PublicationAutocreate::Filtered || publication.has(name)
-        }
-        None => true,
-    };
+    add_identity_facts(database, options, &mut outbox_facts).await?;
     let others = others.into_iter().map(|(_, mut other)| {
         let is_skipped = matches!(other.kind, TableKind::PassedOver(_));
         if !is_skipped && !would_publish(&other.name) {

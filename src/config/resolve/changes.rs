@@ -1,0 +1,188 @@
+//! Resolves the options that determine the records of tables without the event router.
+
+use super::lists::name_filter;
+use super::{ConfigReader, runtime, schemas};
+use crate::config::debezium_version;
+use crate::config::origin::Layer;
+use crate::config::raw::effect::avro_vendor;
+use crate::config::transforms::Transforms;
+use crate::convert::FieldNames;
+use crate::model::name_adjustment::NameAdjustments;
+use crate::model::{ChangeOptions, DebeziumVersion, KeyColumns, Operations};
+
+const VERSION: &str = DebeziumVersion::OPTION;
+
+/// Resolves the options. A connector with the router has never depended on them, so it starts
+/// although one of them is invalid.
+pub(super) fn resolve(
+    reader: &mut ConfigReader<'_>,
+    transforms: &Transforms,
+) -> Option<ChangeOptions> {
+    check_version(reader);
+    if transforms.sends_changes() {
+        return options(reader);
+    }
+
+    let (valid, _) = reader.trial(options);
+    Some(valid.unwrap_or_else(|| ChangeOptions {
+        version: debezium_version::read(reader),
+        ..ChangeOptions::default()
+    }))
+}
+
+pub(super) fn options(reader: &mut ConfigReader<'_>) -> Option<ChangeOptions> {
+    let version = debezium_version::read(reader);
+    let operations = Operations {
+        updates: !is_skipped(reader, "u"),
+        deletes: !is_skipped(reader, "d"),
+    };
+
+    let has_tombstones = reader.boolean("tombstones.on.delete");
+    let key_columns = key_columns(reader, version);
+    let placeholder = placeholder(reader, version);
+    let includes_unknown_types = reader.boolean("include.unknown.datatypes");
+    let skips_unchanged = reader.boolean("skip.messages.without.change");
+
+    // The router's options include these, and report their problems.
+    let keys = ["column.include.list", "column.exclude.list"];
+    let (columns, _) = reader.trial(|reader| name_filter(reader, keys));
+    let (adjustments, _) = reader.trial(|reader| adjustments(reader, version));
+
+    Some(ChangeOptions {
+        version,
+        database: reader
+            .text("database.dbname")
+            .unwrap_or_default()
+            .to_owned(),
+        operations,
+        has_tombstones: has_tombstones?,
+        key_columns: key_columns?,
+        columns: columns?,
+        placeholder: placeholder?,
+        adjustments: adjustments?,
+        includes_unknown_types: includes_unknown_types?,
+        skips_unchanged: skips_unchanged? && version >= DebeziumVersion::new(2, 3),
+    })
+}
+
+pub(super) fn is_skipped(reader: &ConfigReader<'_>, operation: &str) -> bool {
+    let list = reader.text("skipped.operations").unwrap_or_default();
+    list.split(',').any(|item| item.trim() == operation)
+}
+
+fn key_columns(reader: &mut ConfigReader<'_>, version: DebeziumVersion) -> Option<KeyColumns> {
+    const KEY: &str = "message.key.columns";
+    if !reader.is_set(KEY) {
+        return Some(KeyColumns::default());
+    }
+
+    let fix = "specify entries such as public.outbox:tenant,aggregate_id, separated by semicolons";
+    reader.parse_with(KEY, fix, |text| KeyColumns::parse(text, version))
+}
+
+fn placeholder(reader: &mut ConfigReader<'_>, version: DebeziumVersion) -> Option<String> {
+    const OLD_KEY: &str = "toasted.value.placeholder";
+    let key = if version.major < 2 && reader.is_set(OLD_KEY) {
+        OLD_KEY
+    } else {
+        "unavailable.value.placeholder"
+    };
+
+    let text = reader.text(key)?;
+    if text.starts_with("hex:") {
+        let message = "a placeholder in hexadecimal is not supported";
+        reader.problem(key, message, "specify the placeholder as text");
+        return None;
+    }
+    Some(text.to_owned())
+}
+
+/// Debezium 1 adjusts schema names by default, and field names if the connector itself names Avro.
+fn adjustments(reader: &mut ConfigReader<'_>, version: DebeziumVersion) -> Option<NameAdjustments> {
+    let mut adjustments = schemas::adjustments(reader)?;
+    if version.major < 2 && !reader.is_set("schema.name.adjustment.mode") {
+        adjustments.schemas = FieldNames::Avro;
+    }
+
+    let raw = reader.raw();
+    let names_avro = ["key.converter", "value.converter"].into_iter().any(|key| {
+        let layer = raw.get(key).map(|entry| entry.origin().layer());
+        layer != Some(Layer::Worker) && avro_vendor(raw, key).is_some()
+    });
+    let is_sanitised = names_avro || reader.boolean("sanitize.field.names") == Some(true);
+    if version < DebeziumVersion::new(2, 2) && is_sanitised {
+        adjustments.columns = FieldNames::Avro;
+    }
+    Some(adjustments)
+}
+
+/// Returns whether records have Debezium's context headers, which exist since version 3.2.
+pub(super) fn has_context_headers(
+    reader: &mut ConfigReader<'_>,
+    transforms: &Transforms,
+) -> Option<bool> {
+    const KEY: &str = "extended.headers.enabled";
+    if reader.configured_value(KEY).is_some() {
+        return reader.boolean(KEY);
+    }
+
+    let replaces_debezium = transforms.router_alias().is_some() || transforms.sends_changes();
+    Some(replaces_debezium && debezium_version::read(reader) >= DebeziumVersion::new(3, 2))
+}
+
+/// Reports a version that is invalid, or whose records are not known.
+fn check_version(reader: &mut ConfigReader<'_>) {
+    let fix = "specify Debezium's version, such as 2.7 or 2.7.3.Final";
+    let Some(version) = reader.parse_with(VERSION, fix, str::parse::<DebeziumVersion>) else {
+        return;
+    };
+
+    let nearest = version.clamp(DebeziumVersion::OLDEST, DebeziumVersion::LATEST);
+    if nearest != version {
+        let message =
+            format!("this version's records are not known, and may differ from those of {nearest}");
+        let fix =
+            format!("compare `outboxd peek FILE` with Debezium's records, and then use {nearest}");
+        reader.warning(VERSION, message, fix);
+    }
+}
+
+/// Asks for the version, for a connector that sends change events.
+pub(super) fn ask_for_version(reader: &mut ConfigReader<'_>) {
+    if debezium_version::is_known(reader) || reader.is_set(VERSION) {
+        return;
+    }
+
+    let lacks_mode =
+        |prefix: &String| !reader.is_set(&format!("{prefix}.delete.tombstone.handling.mode"));
+    let difference = if !is_skipped(reader, "d") && unwrap_prefixes(reader).iter().any(lacks_mode) {
+        "up to 3.1, ExtractNewRecordState drops deletes by default and honours delete.handling.mode and \
+         drop.tombstones, whereas now each delete is sent"
+    } else {
+        "earlier versions have other headers, and other fields in the envelope"
+    };
+    let latest = DebeziumVersion::LATEST;
+    let message = format!(
+        "this option is not set, so the records are those of Debezium {latest}: {difference}"
+    );
+
+    // The image is about to be replaced, so only the option can keep the records the same.
+    let fix = match runtime::image_version(reader) {
+        Some(version) => format!("set {VERSION}={version}, the version of Debezium's image"),
+        None => format!(
+            "specify the version that outboxd replaces, or for new consumers set {VERSION}={latest}"
+        ),
+    };
+    reader.warning(VERSION, message, fix);
+}
+
+/// Returns the key prefix of each listed `ExtractNewRecordState`.
+pub(super) fn unwrap_prefixes(reader: &ConfigReader<'_>) -> Vec<String> {
+    let aliases = reader.text("transforms").unwrap_or_default().split(',');
+    let prefixes = aliases.map(|alias| format!("transforms.{}", alias.trim()));
+    let is_unwrap = |prefix: &String| {
+        let class = reader.configured_value(&format!("{prefix}.type"));
+        class.is_some_and(|class| class.ends_with("ExtractNewRecordState"))
+    };
+    prefixes.filter(is_unwrap).collect()
+}

@@ -1,0 +1,115 @@
+//! Findings about the updates and deletes of tables that are sent without the event router.
+//!
+//! No fix publishes them where that could make one of the application's statements fail (rule R16).
+
+use super::alteration::{has_only_outboxes, identity_sql, publish, skip_operations};
+use crate::model::finding::Finding;
+use crate::model::{Cause, Operations, TableName, advice, list_names, sql};
+use crate::source::postgres::{OutboxFacts, PublicationFacts, SourceOptions, StreamFacts};
+
+/// Warns if the publication omits an operation that would produce records. Stopping would not bring
+/// those back, and Debezium would not send them either.
+pub(crate) fn check_omitted_operations(
+    stream: &StreamFacts,
+    source: &SourceOptions,
+) -> Option<Finding> {
+    let publication = stream.publication.as_ref()?;
+    let wanted = source.wanted_operations(&stream.tables);
+    let omitted = wanted.without(publication.operations()).describe_others()?;
+
+    let skip = skip_operations(publication.operations(), wanted);
+    let fix = match widening_sql(stream, source) {
+        Ok(statement) => sql(format!("{statement}\n-- or, {skip}")),
+        Err(obstacle) => advice(format!("{obstacle}; or, {skip}")),
+    };
+
+    let message = format!(
+        "Publication {} does not publish {omitted}, so they are not sent, although skipped.operations does not \
+         skip them. They cannot be recovered later.",
+        source.publication
+    );
+    Some(Finding::warning(message, fix).with_cause(Cause::TableAtRisk))
+}
+
+/// Returns the SQL that adds the wanted operations to the publication, or else what has to be done.
+fn widening_sql(stream: &StreamFacts, source: &SourceOptions) -> Result<String, String> {
+    const RISK: &str = "publishing them could make the application's statements fail";
+    let outboxes = &stream.tables;
+
+    let is_dedicated = |publication: &&PublicationFacts| {
+        let has_schema = |outbox: &OutboxFacts| outbox.facts.has_schema_in_publication;
+        has_only_outboxes(publication, stream) && !outboxes.iter().any(has_schema)
+    };
+    let Some(publication) = stream.publication.as_ref().filter(is_dedicated) else {
+        return Err(format!(
+            "this publication can have other tables, on which {RISK}, so give the connector its own: \
+             `outboxd check FILE --set publication.name=NEW_NAME` prints the steps"
+        ));
+    };
+
+    for outbox in outboxes {
+        let name = &outbox.table.name;
+        if !outbox.can_publish_updates() {
+            return Err(format!("{RISK}, so first {}", identity_advice(outbox)));
+        }
+
+        let is_partition =
+            |table: &TableName| outbox.partitions.iter().any(|part| part.name == *table);
+        let entries = publication.tables.iter();
+        let mut entries = entries.filter(|entry| entry.name == *name || is_partition(&entry.name));
+        if !entries.all(|entry| outbox.fits(entry)) {
+            return Err(format!(
+                "{RISK}, so first give table {name} a replica identity that has the columns of its row filter, \
+                 and is within its column list"
+            ));
+        }
+    }
+
+    let wanted = source.wanted_operations(outboxes);
+    Ok(publish(source, publication, wanted))
+}
+
+/// Refuses to create a publication if the wanted operations cannot be published for every outbox.
+pub(crate) fn check_publishable(stream: &StreamFacts, source: &SourceOptions) -> Option<Finding> {
+    let wanted = source.wanted_operations(&stream.tables);
+    let operations = wanted.describe_others()?;
+    let outboxes = stream.tables.iter();
+    let unfit = Vec::from_iter(outboxes.filter(|outbox| !outbox.can_publish_updates()));
+    let first = unfit.first().filter(|_| stream.publication.is_none())?;
+
+    let skip = skip_operations(Operations::INSERTS, wanted);
+    let statements: Option<Vec<String>> = unfit.iter().copied().map(fitting_identity_sql).collect();
+    let fix = match statements {
+        Some(statements) => sql(format!("{}\n-- or, {skip}", statements.join("\n"))),
+        None => advice(format!("{}; or, {skip}", identity_advice(first))),
+    };
+
+    let message = format!(
+        "Publication {} does not exist. It has to publish {operations}, which would make the application's own \
+         statements fail without a fitting replica identity for {}.",
+        source.publication,
+        list_names(unfit.iter().map(|outbox| &outbox.table.name))
+    );
+    Some(Finding::error(message, fix))
+}
+
+/// Returns the SQL after which the table's updates can be published, if it needs no new key.
+fn fitting_identity_sql(outbox: &OutboxFacts) -> Option<String> {
+    let mut columns = outbox.columns.iter();
+    let needs_key = columns.any(|column| column.generated.is_some())
+        || outbox.table.partitioned && !outbox.primary_key;
+    (!needs_key).then(|| identity_sql(outbox))
+}
+
+fn identity_advice(outbox: &OutboxFacts) -> String {
+    let partitions = if outbox.table.partitioned {
+        " and each of its partitions"
+    } else {
+        ""
+    };
+    format!(
+        "give table {}{partitions} REPLICA IDENTITY DEFAULT, and a primary key that is not deferrable and has no \
+         generated column",
+        outbox.table.name
+    )
+}

@@ -1,0 +1,59 @@
+//! Findings about the columns and the key of a table that is sent without the event router.
+
+use crate::config::PostgresSettings;
+use crate::model::advice;
+use crate::model::finding::Finding;
+use crate::relay::event::translation;
+use crate::source::postgres::OutboxFacts;
+use crate::translate::EventTranslator;
+
+pub(super) fn findings(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Finding> {
+    const FIX: &str = "correct the transforms or the converters, or list a column that no consumer needs in \
+                       column.exclude.list";
+
+    // This error is not caused by the table, and `run` reports it separately.
+    let Ok(translator) = EventTranslator::new(translation::rules(config, &[])) else {
+        return Vec::new();
+    };
+
+    let problems = translator.problems(&outbox.relation(), &outbox.facts);
+    let errors = problems
+        .into_iter()
+        .map(|problem| Finding::error(format!("{problem}."), advice(FIX)).defer_to_stream());
+    errors.chain(check_key(outbox, config)).collect()
+}
+
+fn check_key(outbox: &OutboxFacts, config: &PostgresSettings) -> Option<Finding> {
+    let table = &outbox.table.name;
+    if !outbox.primary_key {
+        return Some(Finding::warning(
+            format!(
+                "Table {table} has no primary key, so outboxd cannot identify its events, and an audit cannot tell \
+                 which of them were delivered."
+            ),
+            advice("add a primary key, if consumers can accept it as the key of the records"),
+        ));
+    }
+
+    let sends_deletes = config.source.tables.wanted_operations(table).deletes;
+    let identity = outbox.identity.as_ref().filter(|_| sends_deletes)?;
+    let names = Vec::from_iter(
+        outbox
+            .columns
+            .iter()
+            .map(|column| column.column.name.as_str()),
+    );
+    let key = config.changes.key_columns.select(table, &names).ok()?;
+    let mut key = key
+        .into_iter()
+        .filter_map(|index| names.get(index).copied());
+    let missing = key.find(|name| !identity.iter().any(|column| column == name))?;
+
+    Some(Finding::warning(
+        format!(
+            "Column '{missing}' of table {table} is in message.key.columns, but not in the replica identity. As with \
+             Debezium, the key of a delete and of its tombstone lacks that value."
+        ),
+        advice("if consumers act on deletes, add the column to the table's replica identity"),
+    ))
+}
