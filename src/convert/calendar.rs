@@ -5,6 +5,8 @@
 
 use time::{Date, Month};
 
+use super::digits::push_padded;
+
 pub(super) const MICROS_PER_DAY: i64 = 86_400_000_000;
 pub(super) const NANOS_PER_DAY: i64 = 86_400 * NANOS_PER_SECOND;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
@@ -30,13 +32,14 @@ impl UtcDateTime {
 
     /// Parses a timestamp such as `2020-02-03 04:05:06.789`, with an optional ` BC` suffix.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let (date, time) = text.split_once(' ')?;
-        let (date, time) = match time.strip_suffix(" BC") {
-            Some(time) => (parse_date(&format!("{date} BC"))?, time),
-            None => (parse_date(date)?, time),
-        };
+        let (text, is_bc) = split_era(text);
+        Self::parse_in_era(text, is_bc)
+    }
+
+    fn parse_in_era(text: &str, is_bc: bool) -> Option<Self> {
+        let (date, time) = split_at_byte(text, b' ')?;
         Some(Self {
-            date,
+            date: parse_date(date, is_bc)?,
             nanos_of_day: parse_time(time)?,
         })
     }
@@ -48,12 +51,16 @@ impl UtcDateTime {
 
     /// Parses a timestamp with a UTC offset.
     pub(super) fn parse_zoned(text: &str) -> Option<Self> {
-        let (text, era) = match text.strip_suffix(" BC") {
-            Some(text) => (text, " BC"),
-            None => (text, ""),
-        };
+        let (text, is_bc) = split_era(text);
+        if let Some(utc) = text.strip_suffix("+00")
+            && let Some(time) = Self::parse_in_era(utc, is_bc)
+            && time.nanos_of_day < NANOS_PER_DAY
+        {
+            return Some(time);
+        }
+
         let (local, offset) = split_utc_offset(text)?;
-        let local = Self::parse(&format!("{local}{era}"))?;
+        let local = Self::parse_in_era(local, is_bc)?;
         let nanos = local.nanos_of_day - offset;
         let midnight = Self::from_days(days(local.date) + nanos.div_euclid(NANOS_PER_DAY))?;
         Some(Self {
@@ -89,13 +96,22 @@ impl UtcDateTime {
 
     /// Formats the date like `DateTimeFormatter.ISO_LOCAL_DATE`.
     pub(super) fn format_date(self) -> String {
+        to_text(|out| self.push_date(out))
+    }
+
+    fn push_date(self, out: &mut Vec<u8>) {
         let (year, month, day) = self.date.to_calendar_date();
-        let month = u8::from(month);
         match year {
-            0..=9999 => format!("{year:04}-{month:02}-{day:02}"),
-            10_000.. => format!("+{year}-{month:02}-{day:02}"),
-            _ => format!("-{:04}-{month:02}-{day:02}", year.unsigned_abs()),
+            ..0 => out.push(b'-'),
+            10_000.. => out.push(b'+'),
+            _ => {}
         }
+
+        push_padded(out, year.unsigned_abs().into(), 4);
+        out.push(b'-');
+        push_padded(out, u8::from(month).into(), 2);
+        out.push(b'-');
+        push_padded(out, day.into(), 2);
     }
 
     /// Formats the date like PostgreSQL. Also returns the suffix for its era.
@@ -110,7 +126,12 @@ impl UtcDateTime {
 
     /// Formats the date and time in UTC with `digits` fractional digits, or as many as needed.
     pub(super) fn to_iso_string(self, digits: Option<u8>) -> String {
-        format!("{}T{}Z", self.format_date(), self.format_time(digits))
+        to_text(|out| {
+            self.push_date(out);
+            out.push(b'T');
+            push_time_of_day(out, self.nanos_of_day, digits);
+            out.push(b'Z');
+        })
     }
 }
 
@@ -124,21 +145,32 @@ pub fn unix_micros(timestamp: &str) -> Option<i64> {
 
 /// Parses a date into days since the Unix epoch.
 pub(super) fn parse_epoch_days(text: &str) -> Option<i64> {
-    parse_date(text).map(days)
+    let (text, is_bc) = split_era(text);
+    parse_date(text, is_bc).map(days)
 }
 
 fn days(date: Date) -> i64 {
     i64::from(date.to_julian_day()) - EPOCH_JULIAN_DAY
 }
 
-/// Parses a date such as `2020-02-03` or `0044-03-15 BC`. The year before 1 AD is 1 BC.
-fn parse_date(text: &str) -> Option<Date> {
-    let (text, is_bc) = match text.strip_suffix(" BC") {
+/// Removes the suffix ` BC`, and returns whether it was present.
+fn split_era(text: &str) -> (&str, bool) {
+    match text.strip_suffix(" BC") {
         Some(text) => (text, true),
         None => (text, false),
-    };
-    let mut parts = text.split('-');
-    let (year, month, day) = (parts.next()?, parts.next()?, parts.next()?);
+    }
+}
+
+/// Like `split_once`, whose set-up takes longer than a search of so few bytes.
+fn split_at_byte(text: &str, separator: u8) -> Option<(&str, &str)> {
+    let index = text.as_bytes().iter().position(|byte| *byte == separator)?;
+    Some((text.get(..index)?, text.get(index + 1..)?))
+}
+
+/// Parses a date such as `2020-02-03`. The year before 1 AD is 1 BC.
+fn parse_date(text: &str, is_bc: bool) -> Option<Date> {
+    let (year, rest) = split_at_byte(text, b'-')?;
+    let (month, day) = split_at_byte(rest, b'-')?;
     let year: i32 = year.parse().ok()?;
     let year = if is_bc { 1 - year } else { year };
     let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
@@ -160,18 +192,18 @@ pub(super) fn parse_duration(text: &str) -> Option<i64> {
 }
 
 fn parse_hours(text: &str, max_hours: i64) -> Option<i64> {
-    let mut parts = text.split(':');
-    let hours: i64 = parts.next()?.parse().ok()?;
-    let minutes: i64 = parts.next()?.parse().ok()?;
-    let nanos = parse_seconds(parts.next()?)?;
+    let (hours, rest) = split_at_byte(text, b':')?;
+    let (minutes, seconds) = split_at_byte(rest, b':')?;
+    let hours: i64 = hours.parse().ok()?;
+    let minutes: i64 = minutes.parse().ok()?;
+    let nanos = parse_seconds(seconds)?;
     let is_valid = (0..=max_hours).contains(&hours) && (0..60).contains(&minutes) && nanos >= 0;
-    (is_valid && parts.next().is_none())
-        .then_some((hours * 60 + minutes) * 60 * NANOS_PER_SECOND + nanos)
+    is_valid.then(|| (hours * 60 + minutes) * 60 * NANOS_PER_SECOND + nanos)
 }
 
 /// Parses seconds such as `06.789` into nanoseconds.
 fn parse_seconds(text: &str) -> Option<i64> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let (whole, fraction) = split_at_byte(text, b'.').unwrap_or((text, ""));
     if fraction.len() > 9 || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
@@ -198,17 +230,31 @@ pub(super) fn split_utc_offset(text: &str) -> Option<(&str, i64)> {
 /// Formats a time of day like `DateTimeFormatter.ISO_LOCAL_TIME`, or with exactly `digits`
 /// fractional digits if specified.
 pub(super) fn format_time_of_day(nanos: i64, digits: Option<u8>) -> String {
-    let seconds = nanos / NANOS_PER_SECOND % 86_400;
-    let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    let fraction = format!("{:09}", nanos % NANOS_PER_SECOND);
-    let fraction = match digits {
-        Some(digits) => fraction
-            .get(..usize::from(digits.min(9)))
-            .unwrap_or_default(),
-        None => fraction.trim_end_matches('0'),
-    };
-    let point = if fraction.is_empty() { "" } else { "." };
-    format!("{hour:02}:{minute:02}:{second:02}{point}{fraction}")
+    to_text(|out| push_time_of_day(out, nanos, digits))
+}
+
+fn push_time_of_day(out: &mut Vec<u8>, nanos: i64, digits: Option<u8>) {
+    let seconds = (nanos / NANOS_PER_SECOND % 86_400).unsigned_abs();
+    push_padded(out, seconds / 3600, 2);
+    out.push(b':');
+    push_padded(out, seconds / 60 % 60, 2);
+    out.push(b':');
+    push_padded(out, seconds % 60, 2);
+
+    out.push(b'.');
+    push_padded(out, (nanos % NANOS_PER_SECOND).unsigned_abs(), 9);
+    match digits {
+        Some(digits) => out.truncate(out.len() - usize::from(9 - digits.min(9))),
+        None => while out.pop_if(|byte| *byte == b'0').is_some() {},
+    }
+    out.pop_if(|byte| *byte == b'.');
+}
+
+/// Returns the ASCII that `write` produces.
+fn to_text(write: impl FnOnce(&mut Vec<u8>)) -> String {
+    let mut out = Vec::with_capacity(32);
+    write(&mut out);
+    String::from_utf8(out).unwrap_or_default()
 }
 
 /// The components of a PostgreSQL interval.

@@ -197,40 +197,78 @@ pub(super) fn push_text_map(out: &mut Vec<u8>, entries: &[(String, Data)]) {
 /// the Basic Multilingual Plane use surrogate pairs such as `\uD83D\uDE00`. Apart from `"` and `\`,
 /// all other characters are written unchanged.
 pub(super) fn push_string(out: &mut Vec<u8>, text: &str) {
-    push_string_escaping(out, text, |byte| is_escaped_ascii(byte) || byte >= 0xf0);
+    push_string_escaping(out, text, true);
 }
 
-/// Appends `text` as a JSON string, escaping the characters whose first byte satisfies the predicate.
-pub(super) fn push_string_escaping(
-    out: &mut Vec<u8>,
-    text: &str,
-    needs_escape: impl Fn(u8) -> bool,
-) {
+/// Like [`push_string`], in which the surrogate pairs are optional.
+#[expect(
+    clippy::indexing_slicing,
+    reason = "the offsets ascend, and each is that of a character of the text"
+)]
+pub(super) fn push_string_escaping(out: &mut Vec<u8>, text: &str, has_surrogate_pairs: bool) {
+    let bytes = text.as_bytes();
+    let mut written = 0;
+    let mut offset = 0;
+
     out.push(b'"');
-    let mut rest = text;
-    while let Some(index) = rest.bytes().position(&needs_escape) {
-        // `at` is on a character boundary, so the split cannot panic.
-        let (run, remainder) = rest.split_at(index);
-        out.extend_from_slice(run.as_bytes());
-        let mut chars = remainder.chars();
-        if let Some(c) = chars.next() {
-            push_escaped(out, c);
+    while offset < bytes.len() {
+        let mut escapes = find_escapes(first_word(&bytes[offset..]), has_surrogate_pairs);
+        while escapes != 0 {
+            let index = offset + escapes.trailing_zeros() as usize / 8;
+            escapes &= escapes - 1;
+
+            out.extend_from_slice(&bytes[written..index]);
+            written = index;
+            if matches!(bytes[index], b'"' | b'\\') {
+                out.push(b'\\');
+            } else if let Some(c) = text[index..].chars().next() {
+                push_escaped(out, c);
+                written += c.len_utf8();
+            }
         }
-        rest = chars.as_str();
+        offset += 8;
     }
-    out.extend_from_slice(rest.as_bytes());
+    out.extend_from_slice(&bytes[written..]);
     out.push(b'"');
 }
 
-/// Returns `true` if JSON requires an escape for this byte.
-pub(super) fn is_escaped_ascii(byte: u8) -> bool {
-    byte < 0x20 || byte == b'"' || byte == b'\\'
+/// The word in which each byte is 1.
+const ONES: u64 = u64::MAX / 0xff;
+
+/// Returns the first eight bytes as a little-endian word, padded with spaces.
+#[inline]
+fn first_word(mut bytes: &[u8]) -> u64 {
+    if let [a, b, c, d, e, f, g, h, ..] = *bytes {
+        return u64::from_le_bytes([a, b, c, d, e, f, g, h]);
+    }
+
+    let mut word = ONES * 0x20;
+    while let [rest @ .., last] = bytes {
+        word = (word << 8) | u64::from(*last);
+        bytes = rest;
+    }
+    word
+}
+
+/// Sets the high bit of each byte that starts a character which needs an escape. The sums cannot
+/// carry into the next byte, so each compares all eight bytes at once.
+#[inline]
+const fn find_escapes(word: u64, has_surrogate_pairs: bool) -> u64 {
+    let low = word & (ONES * 0x7f);
+    let no_quote = (low ^ (ONES * b'"' as u64)) + ONES * 0x7f;
+    let no_backslash = (low ^ (ONES * b'\\' as u64)) + ONES * 0x7f;
+    let no_control = low + ONES * (0x80 - 0x20);
+    let mut escapes = !word & !(no_quote & no_backslash & no_control);
+
+    // A character outside the Basic Multilingual Plane starts with 0xf0 or more.
+    if has_surrogate_pairs {
+        escapes |= word & (low + ONES * 0x10);
+    }
+    escapes & (ONES * 0x80)
 }
 
 fn push_escaped(out: &mut Vec<u8>, c: char) {
     let escape_char = match c {
-        '"' => b'"',
-        '\\' => b'\\',
         '\u{8}' => b'b',
         '\t' => b't',
         '\n' => b'n',

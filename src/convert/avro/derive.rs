@@ -309,5 +309,5 @@ pub(super) fn push_text_attribute(out: &mut Attributes, name: &str, text: &str) 
 
 /// Appends a JSON string as `Schema.toString` does.
 pub(super) fn push_string(out: &mut Vec<u8>, text: &str) {
-    json::push_string_escaping(out, text, json::is_escaped_ascii);
+    json::push_string_escaping(out, text, false);
 }

@@ -25,9 +25,9 @@ pub(crate) enum AvroError {
     )]
     EnvelopeFieldName(String),
     #[error(
-        "the name of a JSON member is not valid in Avro, which allows letters, digits and underscores; set \
-         scrub.invalid.names=true for Confluent's converter, or the event router's \
-         field.name.adjustment.mode=avro, which sends that member as null"
+        "the name of a column or JSON member is not valid in Avro, which allows letters, digits and underscores; set \
+         scrub.invalid.names=true for Confluent's converter, or field.name.adjustment.mode=avro: the \
+         connector's for a column, or the event router's for a member, which is then sent as null"
     )]
     MemberName,
     #[error("two fields or two different objects have the same name in Avro; rename one of them")]
