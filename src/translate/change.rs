@@ -3,6 +3,8 @@
 mod format;
 mod key;
 mod row_struct;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
