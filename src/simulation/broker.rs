@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::fault::Fault;
 use super::options::{DEAD_LETTER_TOPIC, Sink};
-use super::oracle::{EventNumber, Record};
+use super::oracle::{EventNumber, Record, tombstone_id};
 use super::process::{Peer, Process};
 use super::world::{World, delay, millis};
 use crate::model;
@@ -190,9 +190,15 @@ fn copy_record(record: &model::Record<'_>) -> Record {
         false => "id",
     };
     let id = record.headers.iter().find(|it| it.name == name);
+    let id = String::from_utf8_lossy(id.and_then(|it| it.value).unwrap_or_default());
+    let is_tombstone = record.value.is_none() && !is_dead_letter && !id.is_empty();
     Record {
         topic: record.topic.to_owned(),
-        id: String::from_utf8_lossy(id.and_then(|it| it.value).unwrap_or_default()).into(),
+        id: if is_tombstone {
+            tombstone_id(&id)
+        } else {
+            id.into()
+        },
         key: record.key.unwrap_or_default().to_vec(),
         value: record.value.unwrap_or_default().to_vec(),
         is_dead_letter,

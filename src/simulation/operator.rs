@@ -108,7 +108,7 @@ impl Scenario {
 
             self.world
                 .record("operator", format_args!("asks an instance to skip {event}"));
-            self.world.oracle().excuse(event);
+            self.world.oracle().on_skipped(event);
             let skip = status.skip_blocker(&blocker.id, &blocker.table, "simulated");
             if timeout(millis(3000..=12_000), skip).await == Ok(Ok(())) {
                 self.world.on_reached("operator", Milestone::LiveSkip);
@@ -121,7 +121,7 @@ impl Scenario {
     /// Runs `outboxd skip` or its equivalent.
     pub(super) async fn skip(&self, event: EventNumber) {
         self.world.record("operator", format_args!("skips {event}"));
-        self.world.oracle().excuse(event);
+        self.world.oracle().on_skipped(event);
         if self
             .run_skip(async |launch| self.database.skip(launch, event).await)
             .await

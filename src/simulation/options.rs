@@ -24,39 +24,59 @@ database.hostname=unused
 database.user=relay
 database.dbname=claims
 topic.prefix=simulated
-transforms=outbox
-transforms.outbox.type=io.debezium.transforms.outbox.EventRouter
-transforms.outbox.route.topic.replacement=${routedByValue}
 key.converter=org.apache.kafka.connect.storage.StringConverter
 value.converter=org.apache.kafka.connect.storage.StringConverter
 extended.headers.enabled=false
 outboxd.sink.type=null
 ";
 
-static WAL: LazyLock<PostgresSettings> =
-    LazyLock::new(|| load("slot.name=claims\npublication.name=claims_pub"));
-static POLLING: LazyLock<PostgresSettings> = LazyLock::new(|| {
-    load(
-        "outboxd.source.mode=poll\noutboxd.poll.interval.ms=1000\ntable.include.list=public.outbox",
-    )
-});
-static SELECTIONS: LazyLock<[TableSelection; 3]> = LazyLock::new(|| {
+const ROUTER: &str = "
+transforms=outbox
+transforms.outbox.type=io.debezium.transforms.outbox.EventRouter
+transforms.outbox.route.topic.replacement=${routedByValue}
+";
+
+/// Transforms that give every record of a change the router's topic, key, value and `id` header.
+const CHANGES: &str = "
+outboxd.debezium.version=3.6
+message.key.columns=public.outbox:id,aggregatetype,aggregateid;public.events:id,aggregatetype,aggregateid
+transforms=unwrap,id,topic,key,value
+transforms.unwrap.type=io.debezium.transforms.ExtractNewRecordState
+transforms.unwrap.delete.tombstone.handling.mode=rewrite-with-tombstone
+transforms.id.type=org.apache.kafka.connect.transforms.HeaderFrom$Key
+transforms.id.fields=id
+transforms.id.headers=id
+transforms.id.operation=copy
+transforms.topic.type=io.confluent.connect.transforms.ExtractTopic$Key
+transforms.topic.field=aggregatetype
+transforms.key.type=org.apache.kafka.connect.transforms.ExtractField$Key
+transforms.key.field=aggregateid
+transforms.value.type=org.apache.kafka.connect.transforms.ExtractField$Value
+transforms.value.field=payload
+";
+
+/// The WAL's settings without and with the router, for each [`Listing`].
+static WAL: LazyLock<[[PostgresSettings; 3]; 2]> = LazyLock::new(|| {
+    let names = "slot.name=claims\npublication.name=claims_pub";
     let lists = [
         "public.outbox,public.events",
         "public.outbox",
         "public.outbx",
     ];
-    lists.map(|list| {
-        load(&format!("table.include.list={list}"))
-            .source
-            .tables
-            .clone()
+    [CHANGES, ROUTER].map(|transforms| {
+        lists.map(|list| load(transforms, &format!("{names}\ntable.include.list={list}")))
     })
 });
+static POLLING: LazyLock<PostgresSettings> = LazyLock::new(|| {
+    load(
+        ROUTER,
+        "outboxd.source.mode=poll\noutboxd.poll.interval.ms=1000\ntable.include.list=public.outbox",
+    )
+});
 
-fn load(source: &str) -> PostgresSettings {
+fn load(transforms: &str, source: &str) -> PostgresSettings {
     let mut file = tempfile::NamedTempFile::with_suffix(".properties").unwrap();
-    writeln!(file, "{SETTINGS}{source}").unwrap();
+    writeln!(file, "{SETTINGS}{transforms}{source}").unwrap();
     let loaded = config::load_connector(file.path(), None, &[], &Environment::default());
     loaded.unwrap().config.into_postgres().unwrap()
 }
@@ -65,7 +85,6 @@ fn load(source: &str) -> PostgresSettings {
 pub(super) fn preload() {
     LazyLock::force(&WAL);
     LazyLock::force(&POLLING);
-    LazyLock::force(&SELECTIONS);
 }
 
 /// The tables that the connector's file lists.
@@ -80,10 +99,6 @@ pub(super) enum Listing {
 impl Listing {
     pub(super) fn includes(self, table: usize) -> bool {
         self == Self::Both || self == Self::First && table == 0
-    }
-
-    pub(super) fn selection(self) -> TableSelection {
-        SELECTIONS[self as usize].clone()
     }
 }
 
@@ -108,6 +123,8 @@ pub(super) enum Sink {
 pub(super) struct Options {
     pub(super) source: Source,
     pub(super) sink: Sink,
+    /// Without the router, the WAL's connector also sends updates and deletes.
+    pub(super) has_router: bool,
     /// Whether the queued producer's broker behaves like RabbitMQ.
     pub(super) has_exchanges: bool,
     /// Whether a change log's position is in the broker's offsets topic, or the WAL's file names one.
@@ -158,6 +175,7 @@ impl Options {
         Self {
             source,
             sink,
+            has_router: true,
             has_exchanges: false,
             has_offsets_topic: false,
             has_empty_publication: false,
@@ -208,15 +226,27 @@ impl Options {
         self.source == Source::Wal && self.deletes_rows
     }
 
+    fn wal_settings(&self, listing: Listing) -> &'static PostgresSettings {
+        &WAL[usize::from(self.has_router)][listing as usize]
+    }
+
+    pub(super) fn selection(&self, listing: Listing) -> TableSelection {
+        self.wal_settings(listing).source.tables.clone()
+    }
+
     /// Returns the connector's settings, apart from its sink.
     pub(super) fn settings(&self) -> PostgresSettings {
-        let mut config = PostgresSettings::clone(if self.is_polled() { &POLLING } else { &WAL });
+        let mut config = PostgresSettings::clone(if self.is_polled() {
+            &*POLLING
+        } else {
+            self.wal_settings(self.listing)
+        });
         if let (Some(polling), Source::Table(instances)) = (&mut config.polling, self.source) {
             (polling.instances, polling.on_refusal) = (instances, self.on_refusal);
             polling.queue.max_attempts = self.max_attempts;
         }
 
-        config.source.tables = self.listing.selection();
+        config.source.tables = self.selection(self.listing);
         config.source.snapshot_order = vec!["id".to_owned()];
         if !self.has_snapshot {
             config.source.snapshot = SnapshotMode::NoData;

@@ -3,7 +3,7 @@
 //! It knows what the application has committed, and sees what the broker stores and what the
 //! database may forget. It uses no code of the relay's, and never asks the relay anything.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The route that no topic can have.
@@ -35,6 +35,30 @@ pub(super) enum EventForm {
     Message,
     /// A logical decoding message outside any transaction. It must be written alone.
     NonTransactionalMessage,
+    /// An update that keeps the key. This form and the following need a connector without the router,
+    /// and each record of a change is an event.
+    Update,
+    /// The old row of a delete, or of an update that changes the key. Its tombstone follows it.
+    OldRow,
+    Tombstone,
+    /// The new row of an update that changes the key. It follows the tombstone.
+    NewKey,
+}
+
+impl EventForm {
+    pub(super) const fn is_message(self) -> bool {
+        matches!(self, Self::Message | Self::NonTransactionalMessage)
+    }
+
+    /// Returns whether the event is in the same WAL record as the one before it.
+    pub(super) const fn continues_change(self) -> bool {
+        matches!(self, Self::Tombstone | Self::NewKey)
+    }
+}
+
+/// Returns the ID of the event that stands for the tombstone of the row with this ID.
+pub(super) fn tombstone_id(id: &str) -> String {
+    format!("{id}+")
 }
 
 impl Row {
@@ -83,6 +107,8 @@ pub(super) enum Violation {
         by: EventNumber,
     },
     Duplicated(EventNumber),
+    /// The last record of this event's key is the copy of an earlier one.
+    Reverted(EventNumber),
     /// The database was told to forget an event that the broker does not have.
     ConfirmedEarly(EventNumber),
     ConfirmedBackwards,
@@ -106,6 +132,7 @@ impl fmt::Display for Violation {
             Self::DeadLettered(event) => write!(f, "valid event {event} became a dead letter"),
             Self::Overtaken { event, by } => write!(f, "event {by} overtook event {event}"),
             Self::Duplicated(event) => write!(f, "event {event} was duplicated"),
+            Self::Reverted(event) => write!(f, "the key of event {event} ends on an earlier one"),
             Self::ConfirmedEarly(event) => write!(f, "event {event} was confirmed undelivered"),
             Self::ConfirmedBackwards => f.write_str("a connection confirmed an earlier position"),
             Self::DeletedEarly(event) => write!(f, "event {event} was deleted undelivered"),
@@ -237,6 +264,14 @@ impl Oracle {
         self.events[number].is_excused = true;
     }
 
+    /// Records that an operator skips the events with this one's ID, which a tombstone shares.
+    pub(super) fn on_skipped(&mut self, number: EventNumber) {
+        self.excuse(number);
+        if self.row(number).form == EventForm::OldRow {
+            self.excuse(number + 1);
+        }
+    }
+
     // === The broker ===
 
     /// Records that a consumer can read this record, and returns its event.
@@ -357,6 +392,24 @@ impl Oracle {
         lost.map_or(Ok(()), |number| Err(Violation::Lost(number)))
     }
 
+    /// Judges that each key of these records, which are in the broker's order, ends on its last change.
+    pub(super) fn on_compacted(&self, stored: &[(EventNumber, Record)]) -> Verdict {
+        let mut last_events = BTreeMap::new();
+        for (number, record) in stored
+            .iter()
+            .rev()
+            .filter(|(_, record)| !record.is_dead_letter)
+        {
+            let last = last_events
+                .entry((&record.topic, &record.key))
+                .or_insert(number);
+            if number > *last && !self.events[*number].is_excused {
+                return Err(Violation::Reverted(*number));
+            }
+        }
+        Ok(())
+    }
+
     // === Accessors ===
 
     pub(super) fn is_owed(&self, number: EventNumber) -> bool {
@@ -374,9 +427,11 @@ impl Oracle {
         !self.unlisted_tables.contains(&table)
     }
 
-    /// Returns the event with this ID, which ends with its number.
+    /// Returns the event with this ID, which ends with its number, unless it is a tombstone.
     pub(super) fn find(&self, id: &str) -> Option<EventNumber> {
-        let number: usize = id.rsplit('-').next()?.parse().ok()?;
+        let row_id = id.trim_end_matches('+');
+        let number: usize = row_id.rsplit('-').next()?.parse().ok()?;
+        let number = number + usize::from(row_id != id);
         (self.events.get(number)?.row.id == id).then_some(number)
     }
 
@@ -482,6 +537,16 @@ mod tests {
         assert_eq!(oracle.on_drained(), Ok(()));
         oracle.on_reset(1);
         assert_eq!(oracle.on_drained(), Err(Violation::Lost(1)));
+    }
+
+    #[test]
+    fn key_must_end_on_its_last_change() {
+        let stored = [0, 1, 0, 1].map(|number| (number, record(number)));
+        assert_eq!(oracle().on_compacted(&stored), Ok(()));
+        assert_eq!(
+            oracle().on_compacted(&stored[..3]),
+            Err(Violation::Reverted(1))
+        );
     }
 
     #[test]

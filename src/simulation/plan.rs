@@ -15,7 +15,7 @@ use super::broker::SIZE_LIMIT;
 use super::fault::{Fault, Kind};
 use super::options::{Listing, Options, Sink, Source, TABLE_COUNT};
 use super::oracle::{EventForm, INVALID_ROUTE};
-use super::scenario::{NewEvent, harmless_faults, simulate};
+use super::scenario::{NewEvent, deletion, harmless_faults, key_change, simulate};
 use super::world::Outcome;
 use crate::source::poll::{Instances, OnRefusal};
 
@@ -58,9 +58,11 @@ fn choose_options(rng: &mut Rng, seed: u64) -> Options {
     let has_dead_letters = rng.u8(..3) == 0;
     let has_snapshot = !matches!(source, Table(_)) && rng.bool();
     let has_uuids = rng.u8(..4) > 0;
+    let has_router = source != Wal || seed % 5 != 3;
     Options {
         source,
         sink,
+        has_router,
         has_exchanges: seed % 2 == 1,
         has_offsets_topic: source == Changes && sink == Kafka && !seed.is_multiple_of(3),
         has_empty_publication: false,
@@ -68,10 +70,10 @@ fn choose_options(rng: &mut Rng, seed: u64) -> Options {
         has_snapshot,
         accepts_gaps: source == Changes && has_snapshot && rng.bool(),
         has_slot: source != Wal || rng.bool(),
-        publishes_all_tables: rng.u8(..4) == 0,
+        publishes_all_tables: rng.u8(..4) == 0 && has_router,
         tables: rng.usize(1..=2),
         listing: pick(rng, &[Listing::Both, Listing::Both, Listing::First]),
-        deletes_rows: (sink != Queued || source != Wal) && rng.u8(..3) == 0,
+        deletes_rows: (sink != Queued || source != Wal) && rng.u8(..3) == 0 && has_router,
         has_uuid_key: has_uuids && rng.bool(),
         replicas,
         has_dead_letters,
@@ -228,9 +230,36 @@ fn choose_workload(
             _ => event.route = INVALID_ROUTE,
         }
     }
+    if !options.has_router {
+        for (_, events, _) in &mut actions {
+            let inserts = std::mem::take(events).into_iter();
+            events.extend(inserts.flat_map(|event| choose_change(rng, event)));
+        }
+    }
+
     let to_action =
         |(time, events, duration)| (time, Action::Write(events, Duration::from_millis(duration)));
     actions.into_iter().map(to_action).collect()
+}
+
+/// Returns the events of a change that takes the place of an insert.
+fn choose_change(rng: &mut Rng, event: NewEvent) -> Vec<NewEvent> {
+    let is_routable = event.route != INVALID_ROUTE;
+    let valid = NewEvent {
+        route: if is_routable { event.route } else { ROUTES[0] },
+        size: 0,
+        ..event.clone()
+    };
+    match rng.u8(..6) {
+        0 => key_change(valid, event),
+        1 if is_routable => key_change(event, valid),
+        2 if is_routable => deletion(event),
+        3 => vec![NewEvent {
+            form: EventForm::Update,
+            ..event
+        }],
+        _ => vec![event],
+    }
 }
 
 impl Plan {

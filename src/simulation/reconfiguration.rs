@@ -50,7 +50,7 @@ impl Scenario {
     pub(super) fn list(&self, listing: Listing) {
         self.world
             .record("operator", format_args!("lists {listing:?}"));
-        self.config.borrow_mut().source.tables = listing.selection();
+        self.config.borrow_mut().source.tables = self.world.options.selection(listing);
         self.database.network().shut_down(Duration::ZERO);
 
         for table in 0..TABLE_COUNT {

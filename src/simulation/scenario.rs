@@ -14,7 +14,7 @@ use super::broker::{Broker, SIZE_LIMIT};
 use super::database::{self, Database};
 use super::fault::Fault;
 use super::options::{self, Options, Sink, Source};
-use super::oracle::{EventForm, INVALID_ROUTE, Promises, Row, Violation};
+use super::oracle::{EventForm, INVALID_ROUTE, Promises, Row, Violation, tombstone_id};
 use super::replica::Replica;
 use super::world::{CURRENT, Outcome, World};
 use crate::config::PostgresSettings;
@@ -48,6 +48,30 @@ pub(super) fn event(key: &str) -> NewEvent {
         is_deleted: false,
         form: EventForm::Row,
     }
+}
+
+/// Returns the events of a delete.
+pub(super) fn deletion(old: NewEvent) -> Vec<NewEvent> {
+    let old = NewEvent {
+        is_deleted: true,
+        form: EventForm::OldRow,
+        ..old
+    };
+    let tombstone = NewEvent {
+        form: EventForm::Tombstone,
+        ..old.clone()
+    };
+    vec![old, tombstone]
+}
+
+/// Returns the events of an update that changes the primary key.
+pub(super) fn key_change(old: NewEvent, new: NewEvent) -> Vec<NewEvent> {
+    let mut events = deletion(old);
+    events.push(NewEvent {
+        form: EventForm::NewKey,
+        ..new
+    });
+    events
 }
 
 pub(super) struct Scenario {
@@ -172,7 +196,7 @@ impl Scenario {
     /// Writes events in a transaction that stays open for this time.
     pub(super) async fn write(&self, events: &[NewEvent], duration: Duration) {
         let (world, first) = (&self.world, self.world.oracle().event_count());
-        let rows = Vec::from_iter((first..).zip(events).map(|(number, event)| Row {
+        let mut rows = Vec::from_iter((first..).zip(events).map(|(number, event)| Row {
             number,
             id: match world.options.has_uuids {
                 true => format!("00000000-0000-4000-8000-{number:012}"),
@@ -185,6 +209,12 @@ impl Scenario {
             is_deleted: event.is_deleted,
             form: event.form,
         }));
+        for index in 1..rows.len() {
+            if rows[index].form == EventForm::Tombstone {
+                rows[index].id = tombstone_id(&rows[index - 1].id);
+                rows[index].payload.clear();
+            }
+        }
         for row in &rows {
             let is_poison = row.route == INVALID_ROUTE || row.payload.len() > SIZE_LIMIT;
             world.oracle().on_inserted(row.clone(), is_poison);
@@ -242,6 +272,16 @@ impl Scenario {
             })
     }
 
+    /// Returns whether each key must end on its last change, which a late copy or a gap can prevent.
+    fn promises_last_changes(&self) -> bool {
+        use Fault::*;
+        let exceptions = [DelayedRequest, Freeze, LostPosition, LostSlot, NewTableList];
+        !self.world.options.has_router
+            && !exceptions
+                .into_iter()
+                .any(|fault| self.world.has_had(fault))
+    }
+
     /// Ends the faults of requests, and requires that everything is delivered, that the replicas
     /// become healthy, and that they stop.
     pub(super) async fn finish(&self) {
@@ -253,6 +293,11 @@ impl Scenario {
         self.stop().await;
         let verdict = self.world.oracle().on_drained();
         self.world.judge(verdict);
+
+        if self.promises_last_changes() {
+            let verdict = self.world.oracle().on_compacted(&self.broker.lock().stored);
+            self.world.judge(verdict);
+        }
 
         let delivered = Vec::from_iter(self.broker.lock().stored.iter().map(|(event, _)| *event));
         let mut forgotten = self.database.forgotten_events().into_iter();

@@ -2,6 +2,7 @@
 
 mod backlogs;
 mod blocked_rows;
+mod changes;
 mod contract;
 mod deletion;
 mod first_start;

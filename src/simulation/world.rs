@@ -131,6 +131,10 @@ impl World {
         self.on_cause(fault);
     }
 
+    pub(super) fn has_had(&self, fault: Fault) -> bool {
+        self.outcome.lock().effects.contains_key(&fault)
+    }
+
     /// Records that the run has reached an important state.
     pub(super) fn on_reached(&self, actor: impl Display, milestone: Milestone) {
         self.record(actor, format_args!("{milestone:?}"));

@@ -2,6 +2,7 @@
 
 mod aborted;
 mod adopt;
+mod changes;
 mod failover;
 mod fallback;
 mod fixture;

@@ -296,9 +296,11 @@ impl WalLoop<'_> {
                 } else {
                     self.send_event(&event).await?;
                 }
-                self.transactions.cursor.count_event();
                 has_records = true;
             }
+
+            // Every part counts, so that no other setting gives a record the number of a sent one.
+            self.transactions.cursor.count_event();
             self.delivery.mark_handled();
         }
 

@@ -55,7 +55,7 @@ impl TableDatabase {
     pub(super) fn new(world: &Arc<World>) -> Self {
         let options = world.options;
         let create_table = |table| {
-            MemorySource::new(options.listing.selection()).with_shape(Shape {
+            MemorySource::new(options.selection(options.listing)).with_shape(Shape {
                 table,
                 has_uuid_key: options.has_uuid_key,
                 has_retention: options.deletes_rows,

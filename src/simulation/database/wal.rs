@@ -33,6 +33,7 @@ use crate::relay::{self, RunFailure, SkipRequest};
 use crate::simulation::broker::OffsetRecord;
 use crate::simulation::fault::Fault;
 use crate::simulation::link::Network;
+use crate::simulation::options::Sink;
 use crate::simulation::oracle::{EventNumber, Row};
 use crate::simulation::process::Process;
 use crate::simulation::world::{World, delay};
@@ -224,8 +225,14 @@ impl SlotServer for Client {
         _: Option<Duration>,
     ) -> Result<(ReplicationStream, Inbound, SystemIdentity)> {
         let link = self.0.network.connect(&self.1).await?;
-        let started = link.request(|| sender::start(&self.0, &link)).await?;
-        let Some((io, pid, system)) = started else {
+        let started = link.request(|| sender::start(&self.0, &link)).await;
+        let world = &self.0.world;
+        if started.is_err() && !world.options.has_router && world.options.sink != Sink::ExactlyOnce
+        {
+            // The relay cannot tell this walsender from that of another instance.
+            world.oracle().allow_duplicates();
+        }
+        let Some((io, pid, system)) = started? else {
             link.close();
             return Err(SourceError::NotYet("the slot is active".to_owned()));
         };

@@ -74,8 +74,8 @@ impl StreamDecoder<'_> {
             for (number, part) in (1..).zip(parts) {
                 if events::select_part(&mut event, *part, &self.translator) {
                     pending.extend(self.preview(&event, number, catalog).await?);
-                    self.cursor.count_event();
                 }
+                self.cursor.count_event();
             }
         }
         Ok(pending)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::state::State;
 use crate::simulation::link::Link;
 use crate::simulation::options::{Options, TABLE_COUNT};
-use crate::simulation::oracle::{EventForm, Row};
+use crate::simulation::oracle::Row;
 
 /// The transaction that has published something, and the WAL position from which that applies.
 #[derive(Debug, Clone, Copy)]
@@ -73,7 +73,7 @@ impl Catalog {
 
     /// Returns whether a row is in the stream if its transaction commits at this position.
     pub(super) fn is_streamed(&self, row: &Row, commit: u64) -> bool {
-        row.form != EventForm::Row
+        row.form.is_message()
             || self
                 .published(row.table)
                 .is_some_and(|published| published.lsn <= commit)

@@ -37,6 +37,8 @@ pub(super) static OUTBOXES: LazyLock<[OutboxFacts; TABLE_COUNT]> = LazyLock::new
         outbox.table.name = relation.table;
         outbox.columns = relation.columns.into_iter().map(to_column).collect();
         outbox.owned = true;
+        outbox.identity = None;
+        outbox.facts.primary_key = vec!["id".to_owned()];
         outbox
     })
 });
@@ -125,6 +127,8 @@ impl State {
         Some(PublicationFacts {
             all_tables: self.catalog.has_all_tables,
             inserts: true,
+            updates: !self.world.options.has_router,
+            deletes: !self.world.options.has_router,
             may_alter: self.catalog.is_owned,
             comment: Some(self.catalog.comment.clone()),
             older_than_slot: self.has_slot.then_some(true),

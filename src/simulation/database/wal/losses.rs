@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::facts::OUTBOXES;
 use super::state::State;
 use super::stores::Store;
-use crate::simulation::oracle::{EventForm, EventNumber, Row};
+use crate::simulation::oracle::{EventNumber, Row};
 use crate::source::postgres::recorded_owners;
 
 impl State {
@@ -146,7 +146,7 @@ fn covers(gap: &Value, xid: u32, row: &Row, advanced_over: &[EventNumber]) -> bo
     }
 
     // An audit doubts messages only if a position was lost. Otherwise the rows alone close the gap.
-    if row.form != EventForm::Row && gap["moved_to"].is_null() {
+    if row.form.is_message() && gap["moved_to"].is_null() {
         return false;
     }
 

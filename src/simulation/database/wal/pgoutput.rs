@@ -38,23 +38,36 @@ pub(super) fn keepalive(position: u64, requests_reply: bool) -> Vec<u8> {
 fn describe(relation: &Relation) -> Vec<u8> {
     let mut columns = (relation.columns.len() as u16).to_be_bytes().to_vec();
     for column in &relation.columns {
-        columns.extend(format!("\0{}\0", column.name).bytes());
+        // With REPLICA IDENTITY FULL, every column is flagged.
+        columns.extend(format!("\x01{}\0", column.name).bytes());
         columns.extend(column.type_oid.0.to_be_bytes());
         columns.extend(column.type_modifier.to_be_bytes());
     }
-    let name = format!("{}\0{}\0d", relation.table.schema, relation.table.name);
+    let name = format!("{}\0{}\0f", relation.table.schema, relation.table.name);
     let id = relation.id.0.to_be_bytes();
     wal_data(0, &[b"R", &id, name.as_bytes(), &columns])
 }
 
-fn insert(lsn: u64, row: &Row) -> Vec<u8> {
+fn tuple(row: &Row) -> Vec<u8> {
     let mut tuple = 4_u16.to_be_bytes().to_vec();
     for value in row.values() {
         let length = (value.len() as u32).to_be_bytes();
         tuple.extend_from_slice(&[b"t", &length[..], value.as_bytes()].concat());
     }
+    tuple
+}
+
+/// Encodes the change that has these events.
+fn change(events: &[(u64, Row)]) -> Vec<u8> {
+    let (lsn, row) = &events[0];
     let table = OUTBOXES[row.table].table.id.0.to_be_bytes();
-    wal_data(lsn, &[b"I", &table, b"N", &tuple])
+    let first = tuple(row);
+    match (row.form, events.get(2)) {
+        (_, Some((_, new))) => wal_data(*lsn, &[b"U", &table, b"O", &first, b"N", &tuple(new)]),
+        (EventForm::OldRow, _) => wal_data(*lsn, &[b"D", &table, b"O", &first]),
+        (EventForm::Update, _) => wal_data(*lsn, &[b"U", &table, b"N", &first]),
+        _ => wal_data(*lsn, &[b"I", &table, b"N", &first]),
+    }
 }
 
 /// Encodes a logical decoding message. Unlike a row, it has the position at which its record ends.
@@ -86,7 +99,11 @@ pub(super) fn transaction(
     let (lsn, time) = (commit.to_be_bytes(), transaction.time.to_be_bytes());
     let begin: [&[u8]; 4] = [b"B", &lsn, &time, &transaction.xid.to_be_bytes()];
     let mut messages = vec![wal_data(transaction.rows[0].0, &begin)];
-    for (lsn, row) in &transaction.rows {
+    for events in transaction
+        .rows
+        .chunk_by(|_, (_, next)| next.form.continues_change())
+    {
+        let (lsn, row) = &events[0];
         if row.form == EventForm::Message {
             messages.push(logical_message(lsn + RECORD_BYTES, row));
             continue;
@@ -94,7 +111,7 @@ pub(super) fn transaction(
         if described.insert(row.table) {
             messages.push(describe(&OUTBOXES[row.table].relation()));
         }
-        messages.push(insert(*lsn, row));
+        messages.push(change(events));
     }
     messages.push(wal_data(end, &[b"C\0", &lsn, &end.to_be_bytes(), &time]));
     messages

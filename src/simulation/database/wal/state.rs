@@ -140,13 +140,19 @@ impl State {
 
     pub(super) fn begin(&mut self, rows: &[Row]) -> u64 {
         let is_row = |row: &Row| row.form == EventForm::Row;
-        for row in rows.iter().filter(|row| is_row(row)) {
+        for row in rows.iter().filter(|row| !row.form.is_message()) {
             self.catalog.prepare_for_write(row.table, self.next_xid);
         }
 
         // COPY writes all rows in one record.
         let copy = (fastrand::u8(..5) == 0 && rows.iter().all(is_row)).then(|| self.append());
-        let place = |row: &Row| (copy.unwrap_or_else(|| self.append()), row.clone());
+        let mut start = 0;
+        let place = |row: &Row| {
+            if !row.form.continues_change() {
+                start = copy.unwrap_or_else(|| self.append());
+            }
+            (start, row.clone())
+        };
         let transaction = Transaction {
             rows: rows.iter().map(place).collect(),
             xid: self.assign_xid(),
