@@ -6,6 +6,7 @@
 #![allow(deprecated, reason = "the adapters use one another")]
 
 mod by_number;
+pub(crate) mod chain;
 pub(crate) mod config;
 pub(crate) mod error;
 pub(crate) mod finding;

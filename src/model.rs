@@ -124,7 +124,7 @@ pub use renewal::Renewal;
 pub(crate) use row::RowDefect;
 pub use row::{Column, Relation, RelationId, Row, TypeOid, Value};
 pub(crate) use row_checksum::RowChecksum;
-pub(crate) use schema_metadata::{RecordMetadata, SchemaMetadata};
+pub(crate) use schema_metadata::SchemaMetadata;
 pub use shell_word::shell_word;
 pub(crate) use size::format_size;
 pub use slot::{SlotView, WalStatus};

@@ -48,10 +48,14 @@ pub(crate) use template::TopicTemplate;
 pub use topic::{TopicRoute, TopicRouteError, valid_topic};
 pub use topic_map::{TopicMap, TopicMapError};
 pub(crate) use trace::{EventTrace, TraceOptions, TraceProblem};
-pub(crate) use transforms::MetadataStep;
-pub use transforms::{
-    Action, Chain, ChainError, Condition, HeaderSource, PreRouteOutcome, Predicate, Step,
-    TransformHeader, TransformRecord,
+pub use transforms::{ChainError, Condition, Predicate};
+pub(crate) use transforms::{
+    ChainStep, Prediction, SetSchemaMetadata, Transform, TransformChain, TransformError,
+    message_value,
+};
+
+pub use crate::compat::chain::{
+    Action, Chain, HeaderSource, PreRouteOutcome, Step, TransformHeader, TransformRecord,
 };
 
 // Aliases for names from earlier releases.

@@ -5,9 +5,10 @@
 //!
 //! [`EventTranslator::translate_as`] is the path of every event, and uses these modules in turn:
 //!
-//! 1. `tables` finds the row's table, whose encoders `outbox_table` has prepared.
-//! 2. `record` encodes a row's key, value and headers, and `message` those of a message. Both use
-//!    `payload` for the value, and `transform` for the effect of the other transforms.
+//! 1. `tables` finds the row's table, for which a path has been prepared.
+//! 2. `unrouted`, `routed_rows` or `message` builds a Connect record, which `pipeline` takes through the
+//!    transforms and the converters. `event_router` is one of those transforms. Where no other touches
+//!    keys or values, `shortcut` encodes the row's columns directly.
 //! 3. `avro` adds the schema IDs, which depend on the topic.
 //! 4. `headers` assembles the headers, and `address` adds the routing key and the message ID.
 //!
@@ -19,8 +20,10 @@ pub(crate) mod avro;
 mod change;
 mod columns;
 mod computed;
+mod destinations;
 mod envelope;
 mod event;
+mod event_router;
 mod event_row;
 mod headers;
 mod large_objects;
@@ -31,39 +34,44 @@ mod omission;
 mod outbox_table;
 mod part_writer;
 mod payload;
+mod pipeline;
 mod placeholders;
 mod position;
 mod problem;
 mod record;
+mod routed_rows;
+mod row_encoder;
 mod selected;
+mod shortcut;
 mod tables;
 #[cfg(test)]
 mod tests;
 mod trace;
-mod transform;
+mod unrouted;
 mod wanted;
 
 use std::sync::Arc;
 
 use crate::convert::{self, Expansion};
-use crate::model::{AvroConverters, NameFilter, RelationId, TableSelection, TopicName};
-use crate::router::{self, Chain, Router};
+use crate::model::{
+    AvroConverters, ChangeOptions, NameFilter, RelationId, TableSelection, TopicName,
+};
+use crate::router::{self, Router, TransformChain};
 use address::Addressing;
 use avro::{AvroSerializers, Form};
 use headers::HeaderAssembler;
 use message::MessageOutbox;
 use message_id::MessageIds;
 use payload::TranslationState;
-use record::RowEncoder;
+use row_encoder::RowEncoder;
 use selected::SelectedHeaders;
 use tables::{StreamTable, StreamTables};
-use transform::TransformResult;
 
 pub(crate) use event::Event;
 pub(crate) use event_row::{ChangePart, EventRow, Operation, ReplicationOrigin};
 pub(crate) use large_objects::LargeObjectColumn;
 pub(crate) use message::EventMessage;
-pub(crate) use payload::write_part;
+pub(crate) use pipeline::Pipeline;
 pub(crate) use position::{Position, SnapshotMarker};
 pub(crate) use problem::TranslationFailure;
 pub use problem::{
@@ -95,8 +103,8 @@ pub(crate) struct EventTranslator {
     computed_text: Vec<u8>,
     /// The JSON in the current row's binary payload, if a field of it is the value.
     document: Vec<u8>,
-    /// The transform result for the most recent record.
-    last_transform: Option<Arc<TransformResult>>,
+    /// Whether a transform has dropped the most recent record.
+    is_dropped: bool,
 }
 
 /// The settings that apply to every table.
@@ -104,7 +112,8 @@ struct TranslatorSettings {
     converters: convert::Options,
     avro_converters: AvroConverters,
     expansion: Option<Expansion>,
-    chain: Arc<Chain>,
+    chain: Arc<TransformChain>,
+    changes: Arc<ChangeOptions>,
     topic_prefix: String,
     selection: TableSelection,
     /// Whether the source's database can have large objects.
@@ -119,7 +128,8 @@ pub(crate) struct TranslatorConfig<'c> {
     pub(crate) converters: convert::Options,
     pub(crate) avro: AvroConverters,
     pub(crate) expansion: Option<Expansion>,
-    pub(crate) chain: Arc<Chain>,
+    pub(crate) chain: Arc<TransformChain>,
+    pub(crate) changes: Arc<ChangeOptions>,
     pub(crate) topic_prefix: String,
     pub(crate) selection: TableSelection,
     pub(crate) messages: Option<NameFilter>,
@@ -144,15 +154,7 @@ impl EventTranslator {
     /// Fails if the header converter cannot encode a context header or a transform's literal.
     pub(crate) fn new(config: TranslatorConfig<'_>) -> Result<Self, convert::ConvertError> {
         let headers = HeaderAssembler::new(&config)?;
-        let messages = config.messages.map(|filter| MessageOutbox {
-            filter,
-            decoder: config.decoder,
-            expansion: config.expansion,
-            router: config.router.clone(),
-            converters: config.converters.clone(),
-            chain: Arc::clone(&config.chain),
-            source_topic: Chain::message_topic(&config.topic_prefix),
-        });
+        let messages = MessageOutbox::new(&config);
 
         let options = config.router.message();
         let new_ids = |source| Box::new(MessageIds::new(source, &config.topic_prefix));
@@ -174,12 +176,14 @@ impl EventTranslator {
                 expansion_warnings: Default::default(),
                 selected_headers: SelectedHeaders::new(config.is_same_header),
                 avro: AvroSerializers::new(&config.avro),
+                effect: None,
             },
             settings: TranslatorSettings {
                 converters: config.converters,
                 avro_converters: config.avro,
                 expansion: config.expansion,
                 chain: config.chain,
+                changes: config.changes,
                 topic_prefix: config.topic_prefix,
                 selection: config.selection,
                 has_large_objects: false,
@@ -188,7 +192,7 @@ impl EventTranslator {
             arena: Vec::new(),
             computed_text: Vec::new(),
             document: Vec::new(),
-            last_transform: None,
+            is_dropped: false,
         })
     }
 
@@ -199,7 +203,7 @@ impl EventTranslator {
 
     /// Returns whether this table's rows must be counted to compute position headers.
     pub(crate) fn should_count_rows(&self, relation: RelationId) -> bool {
-        self.headers.position.is_some() && self.tables.outbox(relation).is_some()
+        self.headers.position.is_some() && matches!(self.outbox_name(relation), Ok(Some(_)))
     }
 
     /// Returns whether messages with this prefix are events.
@@ -236,32 +240,34 @@ impl EventTranslator {
     ) -> Result<Option<TranslatedRecord<'a>>, TranslationFailure> {
         self.start_event(event, position);
 
-        let mut encoded = match event {
-            Event::Row(row) => {
-                let Some(table) = self.tables.outbox_to_encode(row.relation)? else {
-                    return Ok(None);
-                };
-                let mut encoder = RowEncoder {
-                    router: &mut self.router,
-                    header_converter: &self.settings.converters.header,
-                    state: &mut self.state,
-                    arena: &mut self.arena,
-                };
-                encoder.encode(table, row, &mut self.computed_text, &mut self.document)?
-            }
-            Event::Message(message) => {
-                let Some(outbox) = &self.messages else {
-                    return Ok(None);
-                };
-                outbox.encode(message, &mut self.router, &mut self.state, &mut self.arena)?
-            }
+        let encoder = &mut RowEncoder {
+            router: &mut self.router,
+            header_converter: &self.settings.converters.header,
+            context_headers: &self.headers.context,
+            state: &mut self.state,
+            arena: &mut self.arena,
         };
-
-        self.last_transform = encoded.transform_result.take();
-        let transform = self.last_transform.as_deref();
-        if transform.is_some_and(|result| result.is_dropped) {
+        let encoded = match event {
+            Event::Row(row) => match self.tables.table_to_encode(row.relation)? {
+                StreamTable::Outbox(table) => encoder.encode(
+                    table,
+                    row,
+                    &position,
+                    &mut self.computed_text,
+                    &mut self.document,
+                )?,
+                StreamTable::Unrouted(table) => table.encode(encoder, row, &position)?,
+                _ => return Ok(None),
+            },
+            Event::Message(message) => match &mut self.messages {
+                Some(outbox) => outbox.encode(encoder, message)?,
+                None => return Ok(None),
+            },
+        };
+        self.is_dropped = encoded.is_none();
+        let Some(mut encoded) = encoded else {
             return Ok(None);
-        }
+        };
 
         // A schema's ID depends on the topic, so an Avro key or value can be completed only now.
         let avro = &mut self.state.avro;
@@ -283,15 +289,18 @@ impl EventTranslator {
         if let Some(position_headers) = &mut self.headers.position {
             position_headers.set(position);
         }
+        let effect = self.state.effect.as_deref();
         let selected = &self.state.selected_headers;
         let headers = self
             .headers
-            .assemble(&encoded, transform, selected, avro, arena);
+            .assemble(&encoded, effect, selected, avro, arena);
 
+        let unmapped_topic =
+            effect.map_or(encoded.unmapped_topic, |it| it.unmapped_topic.as_deref());
         let properties = &mut self.state.properties;
         let topic = self
             .addressing
-            .apply(encoded.topic, transform, key, &headers, properties);
+            .apply(encoded.topic, unmapped_topic, key, &headers, properties);
 
         Ok(Some(TranslatedRecord {
             topic,
@@ -317,6 +326,7 @@ impl EventTranslator {
             }
         }
         self.state.properties.clear();
+        self.state.effect = None;
 
         self.set_digest(event, position);
         if self.is_tracing() {

@@ -31,7 +31,7 @@ pub(crate) struct Settings {
     /// The settings of the automatic audits of a log's gaps.
     pub(crate) gap_audit: GapAuditOptions,
     /// The transforms applied before and after the router.
-    pub(crate) transforms: Arc<router::Chain>,
+    pub(crate) transforms: Arc<router::TransformChain>,
     /// The settings for expanding JSON payloads, if enabled (`table.expand.json.payload`).
     pub(crate) expansion: Option<convert::Expansion>,
     /// The settings for decoding logical decoding messages into event fields

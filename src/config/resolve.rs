@@ -49,7 +49,7 @@ use super::transforms::Transforms;
 use super::{
     Connector, ContextHeaders, DeliveryOptions, Http, Log, OnFatal, PoisonPolicy, Settings, check,
 };
-use crate::model::{HostPort, Naming};
+use crate::model::{HostPort, Naming, SourceKind};
 use crate::router::{RouterSettings, TopicMap};
 use naming::naming;
 use selection::{TransformContext, add_unrouted, outboxes};
@@ -144,6 +144,9 @@ pub(super) fn resolve(
     let mut source = source?;
     let (router, has_context) = (router?, context_headers?);
     let changes = changes?;
+    if has_context {
+        Arc::make_mut(&mut chain).set_context_headers(&ContextHeaders::NAMES);
+    }
     let context = TransformContext {
         chain: Arc::clone(&chain),
         topic_prefix: topic_prefix.clone()?,
@@ -163,6 +166,9 @@ pub(super) fn resolve(
     };
     if let Some(map) = map {
         chain = Arc::new(chain.with_topic_map(map));
+    }
+    if raw.source() != SourceKind::PostgresLog {
+        Arc::make_mut(&mut chain).withhold_envelopes();
     }
     Arc::make_mut(&mut chain).set_naming(naming(reader));
     tracing::apply_condition(reader, transforms, Arc::make_mut(&mut chain));

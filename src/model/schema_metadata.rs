@@ -8,10 +8,3 @@ pub(crate) struct SchemaMetadata {
     pub(crate) name: Option<Arc<str>>,
     pub(crate) version: Option<i32>,
 }
-
-/// The metadata of a record's key and value. `None` leaves that schema as it is.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct RecordMetadata {
-    pub(crate) key: Option<SchemaMetadata>,
-    pub(crate) value: Option<SchemaMetadata>,
-}

@@ -73,6 +73,15 @@ impl Part {
         }
     }
 
+    /// Returns the bytes of a part that [`Self::converted`] has created.
+    #[inline]
+    pub(crate) fn converted_bytes(&self) -> Option<&[u8]> {
+        match &self.data {
+            Data::Bytes(bytes) => Some(bytes),
+            _ => None,
+        }
+    }
+
     /// Returns whether the schema is that of a change envelope (`SmtManager.isValidEnvelope`).
     pub(crate) fn is_envelope(&self) -> bool {
         let name = self.schema.as_ref().and_then(|it| it.name.as_deref());

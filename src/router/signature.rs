@@ -2,7 +2,9 @@
 //!
 //! Its digest is stored and compared across releases, so the text of a configuration must not change.
 
-use super::{Action, Condition, MessageOptions, Predicate, RouterSettings, RoutingKey, Step};
+use super::{
+    Condition, MessageOptions, Predicate, RouterSettings, RoutingKey, Transform, TransformChain,
+};
 
 impl RouterSettings {
     pub(crate) fn signature(&self) -> String {
@@ -24,24 +26,32 @@ impl RouterSettings {
     }
 }
 
-impl Step {
-    /// Returns `None` for a step that neither moves nor drops a record.
-    pub(super) fn signature(&self) -> Option<String> {
-        let action = match &self.action {
-            Action::Reroute(route) => {
-                format!("{} {}", route.regex.as_str(), route.replacement_text)
-            }
-            Action::Map(map) => map.signature(),
-            Action::Drop => "drop".to_owned(),
-            Action::DropNull => "drop null".to_owned(),
-            Action::InsertHeader { .. }
-            | Action::DropHeaders(_)
-            | Action::DecodeMessage
-            | Action::Unwrap
-            | Action::Unknown(_) => return None,
-        };
-        let condition = self.condition.as_ref().map(Condition::signature);
-        Some(action + &condition.unwrap_or_default())
+impl TransformChain {
+    /// Returns a line for each step that moves or drops records.
+    pub(crate) fn signature(&self) -> String {
+        let router = self.router_index().filter(|_| self.has_router());
+        let lines = self.steps.iter().enumerate().filter_map(|(index, step)| {
+            let gets_events = router.is_some_and(|router| index > router);
+            let action = match &step.transform {
+                Transform::Rename(route) => {
+                    format!("{} {}", route.regex.as_str(), route.replacement_text)
+                }
+                Transform::Map(map) => map.signature(),
+                Transform::Filter => "drop".to_owned(),
+                _ if gets_events && step.drops_nulls() => "drop null".to_owned(),
+                // Stored signatures omit the transforms that a predicate keeps from a router's events.
+                Transform::Reshape(reshape)
+                    if reshape.changes_topic()
+                        && (router.is_none() || step.condition.is_none()) =>
+                {
+                    reshape.signature()
+                }
+                _ => return None,
+            };
+            let condition = step.condition.as_ref().map(Condition::signature);
+            Some(action + &condition.unwrap_or_default())
+        });
+        Vec::from_iter(lines).join("\n")
     }
 }
 

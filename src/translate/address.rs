@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::message_id::MessageIds;
-use super::transform::TransformResult;
 use crate::model::{Header, MessageProperty, Properties, TopicName};
 use crate::router::RoutingKey;
 
@@ -22,17 +21,17 @@ impl Addressing {
     pub(super) fn apply(
         &mut self,
         topic: Arc<TopicName>,
-        transform: Option<&TransformResult>,
+        unmapped_topic: Option<&str>,
         key: Option<&[u8]>,
         headers: &[Header<'_>],
         properties: &mut Properties,
     ) -> Arc<TopicName> {
-        let routing_key = match (&self.routing_key, transform) {
+        let routing_key = match (&self.routing_key, unmapped_topic) {
             // A computed routing key was set when the event was encoded.
             (None | Some(RoutingKey::Computed), _) => None,
             (Some(RoutingKey::Constant(text)), _) => Some(text.as_bytes()),
             (Some(RoutingKey::RecordKey), _) => key,
-            (Some(RoutingKey::Topic), Some(result)) => Some(result.routed_topic.as_bytes()),
+            (Some(RoutingKey::Topic), Some(topic)) => Some(topic.as_bytes()),
             (Some(RoutingKey::Topic), None) => Some(topic.as_str().as_bytes()),
         };
         if routing_key.is_some() {

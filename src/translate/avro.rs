@@ -11,6 +11,7 @@ mod ids;
 
 use std::sync::Arc;
 
+use super::outbox_table::RowPath;
 use super::payload::Payload;
 use super::problem::TranslationFailure;
 use super::selected::KeyEncoder;
@@ -102,17 +103,40 @@ impl EventTranslator {
         let configured = &self.settings.avro_converters;
         let mut converters = AvroConverters::default();
         for table in self.tables.described.values() {
-            let StreamTable::Outbox(table) = table else {
-                continue;
+            let (has_key, has_value) = match table {
+                StreamTable::Outbox(table) => self.parts_in_avro(&table.path),
+                StreamTable::Unrouted(_) => (true, true),
+                _ => continue,
             };
-            if matches!(table.key, KeyEncoder::Avro(..)) {
+            if has_key {
                 converters.key.clone_from(&configured.key);
             }
-            if matches!(table.payload, Payload::Avro(_)) {
+            if has_value {
                 converters.value.clone_from(&configured.value);
             }
         }
         converters
+    }
+
+    /// Returns whether the router's keys and values go to an Avro converter.
+    fn parts_in_avro(&self, path: &RowPath) -> (bool, bool) {
+        let fields = match path {
+            RowPath::Chain(path) => &path.fields,
+            RowPath::Shortcut(path) => {
+                let has_key = matches!(path.key, KeyEncoder::Avro(..));
+                return (has_key, matches!(path.payload, Payload::Avro(_)));
+            }
+        };
+
+        let AvroSerializers { key, value, .. } = &self.state.avro;
+        let key = key.as_ref().zip(fields.key.as_ref());
+        let has_payload = value
+            .as_ref()
+            .is_some_and(|avro| avro.accepts(&fields.payload.schema));
+        (
+            key.is_some_and(|(avro, column)| avro.accepts(&column.schema)),
+            has_payload || fields.envelope.is_some(),
+        )
     }
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use super::columns::TableColumns;
 use super::event_row::{ChangePart, EventRow, Operation};
+use super::headers::OLD_KEY_HEADER;
 use super::position::Position;
 use super::problem::{EventProblem, TableProblem};
 use crate::convert::{self, ConvertError, Data, Schema};
@@ -21,7 +22,6 @@ use row_struct::{RowStruct, RowVersion, is_listed};
 /// The header of a key change's delete and tombstone.
 const NEW_KEY_HEADER: &str = "__debezium.newkey";
 /// The header of a key change's create.
-const OLD_KEY_HEADER: &str = "__debezium.oldkey";
 
 /// The topic and schemas of a table's change events, as of one description in the stream.
 pub(super) struct ChangeTable {

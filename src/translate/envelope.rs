@@ -55,7 +55,7 @@ impl EnvelopeNames {
 pub(crate) struct Envelope {
     /// The table's source topic.
     source: String,
-    fields: Vec<EnvelopeField>,
+    pub(super) fields: Vec<EnvelopeField>,
     /// The schema version column.
     version: Option<(usize, Column)>,
 }

@@ -1,7 +1,6 @@
 //! Event types and accessors for an event's ID, destinations and raw values.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use super::event_row::EventRow;
 use super::message::EventMessage;
@@ -9,7 +8,7 @@ use super::outbox_table::OutboxTable;
 use super::problem::TranslateError;
 use super::{EventTranslator, StreamTable};
 use crate::convert::{BinaryMode, Kind, Schema, to_neutral_text};
-use crate::model::{KeySource, Outbox, RelationId, RowChecksum, TopicName, Value};
+use crate::model::{KeySource, Outbox, RowChecksum, Value};
 use crate::router::{Expression, RoutingKey};
 
 /// A row or logical decoding message that may be an event.
@@ -62,28 +61,6 @@ impl EventTranslator {
             Event::Row(row) => event_id(self.tables.outbox(row.relation)?, row),
             Event::Message(_) => None,
         }
-    }
-
-    /// Returns the possible topics, including those of tombstones, for this table's events
-    /// whose `route.by.field` column equals `route`.
-    pub(crate) fn destinations(&mut self, table: RelationId, route: &str) -> Vec<Arc<TopicName>> {
-        let (Some(StreamTable::Outbox(table)), Ok(topic)) = (
-            self.tables.described.get_mut(&table),
-            self.router.resolve_topic(route),
-        ) else {
-            return Vec::new();
-        };
-        let Some(transforms) = &mut table.transforms else {
-            return vec![topic];
-        };
-
-        let destinations = [false, true].map(|is_tombstone| {
-            let result = transforms
-                .get_or_compute(&topic, is_tombstone, false)
-                .ok()?;
-            (!result.is_dropped).then(|| Arc::clone(&result.topic))
-        });
-        destinations.into_iter().flatten().collect()
     }
 
     /// Returns whether a record's value depends on whether its row came from a log or from SELECT.
@@ -144,9 +121,7 @@ impl EventTranslator {
         };
 
         let plan = &table.plan;
-        let key = raw_value(table, row, plan.key_column(), |text| {
-            table.key.raw_key(text)
-        });
+        let key = raw_value(table, row, plan.key_column(), |text| table.raw_key(text));
         let payload = raw_value(table, row, plan.payload_column(), |text| {
             text.map(Cow::from)
         });

@@ -1,7 +1,5 @@
 //! Assembles a record's headers from the event's own and those that outboxd adds.
 
-use std::collections::HashMap;
-
 use smallvec::SmallVec;
 
 use super::TranslatorConfig;
@@ -9,10 +7,14 @@ use super::avro::AvroSerializers;
 use super::position::PositionHeaders;
 use super::record::EncodedRecord;
 use super::selected::SelectedHeaders;
+use super::shortcut::Effect;
 use super::trace::TraceHeaders;
-use super::transform::{HeaderValue, TransformResult, TransformedHeader};
-use crate::convert::{self, ConvertError, Schema};
+use crate::convert::{ConvertError, Schema};
 use crate::model::Header;
+use crate::router::{Part, RecordHeader};
+
+/// The header added to an event whose primary key changed (`ChangeRecordEmitter`).
+pub(crate) const OLD_KEY_HEADER: &str = "__debezium.oldkey";
 
 /// The headers of a finished record. The usual number of them needs no allocation.
 pub(super) type HeaderList<'a> = SmallVec<[Header<'a>; 12]>;
@@ -20,9 +22,7 @@ pub(super) type HeaderList<'a> = SmallVec<[Header<'a>; 12]>;
 /// The headers that do not come from an event's columns, and the rules for combining them.
 pub(super) struct HeaderAssembler {
     /// The names and encoded values of the headers that are prepended to the record of every row.
-    pub(super) context: Vec<(String, Option<Vec<u8>>)>,
-    /// The encoded values that transforms insert, keyed by literal.
-    literals: HashMap<String, Option<Vec<u8>>>,
+    pub(super) context: Vec<RecordHeader>,
     /// The position headers, if enabled.
     pub(super) position: Option<PositionHeaders>,
     /// The trace headers, if the connector is configured for tracing.
@@ -39,19 +39,17 @@ impl HeaderAssembler {
         let mut context = Vec::with_capacity(config.context_headers.len());
         for (name, text) in config.context_headers {
             let value = converter.bytes(&Schema::text(), &text.as_str().into())?;
-            context.push(((*name).to_owned(), value));
+            context.push(RecordHeader::new(*name, Part::converted(value.as_deref())));
         }
 
-        let mut literals = HashMap::new();
-        for literal in config.chain.literals() {
-            let (schema, data) = convert::literal(literal);
-            literals.insert(literal.to_string(), converter.bytes(&schema, &data)?);
+        let inserted = config.chain.inserted_headers();
+        for schema in inserted.filter_map(|header| header.value.schema.as_ref()) {
+            converter.check(schema)?;
         }
 
         let trace = TraceHeaders::new(&config.router, &config.chain, &config.topic_prefix);
         Ok(Self {
             context,
-            literals,
             position: config.position_headers.then(PositionHeaders::default),
             trace: trace.map(Box::new),
             sends_nulls: config.null_headers,
@@ -63,20 +61,20 @@ impl HeaderAssembler {
     pub(super) fn assemble<'a>(
         &'a self,
         record: &EncodedRecord<'a>,
-        transform: Option<&'a TransformResult>,
+        effect: Option<&'a Effect>,
         selected: &'a SelectedHeaders,
         avro: &'a AvroSerializers,
         arena: &'a [u8],
     ) -> HeaderList<'a> {
-        // A transform's result refers to these headers by index, so their order is fixed.
-        let context = if record.has_context {
+        // An effect refers to these headers by index, so their order is fixed.
+        let context = if record.lacks_context {
             self.context.as_slice()
         } else {
             &[]
         };
-        let context = context.iter().map(|(name, value)| Header {
+        let context = context.iter().map(|RecordHeader { name, value }| Header {
             name,
-            value: value.as_deref(),
+            value: value.converted_bytes(),
         });
         let own = record.headers.iter().map(|(name, piece)| Header {
             name,
@@ -87,8 +85,8 @@ impl HeaderAssembler {
             headers.extend(selected.headers(arena));
         }
 
-        if let Some(transform) = transform {
-            headers = self.apply_transform(transform, &headers);
+        if let Some(effect) = effect {
+            headers = effect.headers(&headers);
         }
 
         // The transforms see none of the headers that are added from here on.
@@ -107,21 +105,5 @@ impl HeaderAssembler {
         }
         headers.extend(self.position.iter().flat_map(PositionHeaders::headers));
         headers
-    }
-
-    /// Returns the headers that remain after the transforms, including those that they add.
-    fn apply_transform<'a>(
-        &'a self,
-        transform: &'a TransformResult,
-        input: &[Header<'a>],
-    ) -> HeaderList<'a> {
-        let resolve = |header: &'a TransformedHeader| Header {
-            name: &header.name,
-            value: match &header.source {
-                HeaderValue::Input(index) => input.get(*index).and_then(|input| input.value),
-                HeaderValue::Literal(text) => self.literals.get(text).and_then(Option::as_deref),
-            },
-        };
-        transform.headers.iter().map(resolve).collect()
     }
 }

@@ -92,7 +92,7 @@ impl EventTranslator {
         if self.router.settings().message().value_field().is_some() {
             return None;
         }
-        let index = self.router.plan(relation).ok()?.payload_column();
+        let index = self.router_plan(relation)?.payload_column();
         let columns = TableColumns {
             relation,
             facts,

@@ -139,11 +139,7 @@ impl EventTranslator {
     pub(crate) fn check_message_ids(&self, relation: &Relation) -> Option<Finding> {
         let ids = self.addressing.message_ids.as_ref();
         ids.filter(|ids| ids.source == MessageId::Default)?;
-        if self.settings.selection.is_unrouted(&relation.table) {
-            return None;
-        }
-
-        let plan = self.router.plan(relation).ok()?;
+        let plan = self.router_plan(relation)?;
         let column = relation.columns.get(plan.id_column())?;
         let numbers = [
             TypeOid::INT2,

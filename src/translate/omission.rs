@@ -54,13 +54,13 @@ impl EventTranslator {
             Event::Row(row) => self.tables.described.get(&row.relation),
             Event::Message(_) => None,
         };
-        match (table, &self.last_transform) {
+        match (table, self.is_dropped) {
             (Some(StreamTable::Foreign(table)), _) => {
                 self.tables.discard_log.on_insert(table);
                 UnsentReason::OtherTable
             }
             (Some(StreamTable::Ignored), _) => UnsentReason::IgnoredTable,
-            (_, Some(result)) if result.is_dropped => UnsentReason::Transform,
+            (_, true) => UnsentReason::Transform,
             _ => UnsentReason::NullValue,
         }
     }

@@ -2,47 +2,62 @@
 
 mod parts;
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use super::avro::AvroSerializers;
+use super::change::ChangeTable;
 use super::columns::TableColumns;
 use super::computed::ComputedColumns;
 use super::envelope::{Envelope, EnvelopeField, read};
 use super::large_objects::LargeObjectColumn;
 use super::numeric::{NumericColumn, partition, timestamp, validate_partition};
-use super::payload::Payload;
 use super::problem::{EventProblem, TableError, TableProblem, TranslateError};
-use super::selected::KeyEncoder;
-use super::transform::TransformCache;
+use super::routed_rows::RoutedRows;
+use super::shortcut::Shortcut;
 use crate::convert::{self, Column, Converter, Data, Encoder, Expansion, Field, Kind, Schema};
 use crate::model::{
-    KeySource, Relation, Row, SourceTopics, TableFacts, TableName, TypeVariant, Value,
+    ChangeOptions, KeySource, Relation, Row, SourceTopics, TableFacts, TableName, TypeVariant,
+    Value,
 };
-use crate::router::{Chain, Plan, Router, Selector};
+use crate::router::{
+    ChainError, Plan, PlanError, Prediction, RecordHeader, Router, Selector, TransformChain,
+    ValueKind,
+};
+use parts::PayloadColumn;
 
-/// An outbox table with the precomputed state that all its events share.
+/// A table whose rows the router turns into events.
 pub(crate) struct OutboxTable {
+    pub(super) table: RoutedTable,
+    pub(super) path: RowPath,
+    /// The table's description, if it was registered without its defaults.
+    pub(super) without_defaults: Option<Relation>,
+    /// The payload column, until a payload shows whether it may refer to large objects.
+    pub(super) watched_payload: Option<LargeObjectColumn>,
+}
+
+/// The way from a table's rows to their records.
+pub(super) enum RowPath {
+    Shortcut(Box<Shortcut>),
+    Chain(Box<RoutedRows>),
+}
+
+/// What both paths know about a table. It does not change between events.
+pub(crate) struct RoutedTable {
     pub(crate) name: TableName,
     pub(crate) plan: Plan,
     pub(super) computed: Option<Box<ComputedColumns>>,
-    pub(super) key: KeyEncoder,
-    /// The key's converter and column, if `SetSchemaMetadata` can change its bytes.
-    pub(super) key_with_schema: Option<Box<(Converter, Column)>>,
+    has_key: bool,
+    /// The selector of the key, if it is a JSON field.
+    pub(super) key_field: Option<Selector>,
     /// The selector of the payload, if it is a JSON field.
     pub(super) value_field: Option<Selector>,
-    pub(crate) payload: Payload,
-    /// One encoder per header, in plan order: the ID first, then the additional fields.
-    pub(crate) headers: Vec<Encoder>,
     /// The column index and selector of `outboxd.message.headers`.
     pub(super) selected_headers: Option<(usize, Selector)>,
-    pub(crate) transforms: Option<TransformCache>,
-    /// The table's description, if it was registered without its defaults.
-    pub(super) without_defaults: Option<Relation>,
     /// Whether the table's trace contexts are read, if there are any.
     pub(super) is_traced: bool,
-    /// The payload column, until a payload shows whether it may refer to large objects.
-    pub(super) watched_payload: Option<LargeObjectColumn>,
     /// Whether a column that the record uses has one text in the log and another in a query's result.
     pub(super) has_two_texts: bool,
     old_key: OldKey,
@@ -62,12 +77,13 @@ pub(crate) struct OutboxTableBuilder<'m> {
     pub(crate) converters: &'m convert::Options,
     pub(crate) avro: &'m AvroSerializers,
     pub(crate) expansion: Option<Expansion>,
-    pub(crate) chain: &'m Arc<Chain>,
+    pub(crate) chain: &'m Arc<TransformChain>,
+    pub(crate) changes: &'m Arc<ChangeOptions>,
     /// The connector's `topic.prefix`.
     pub(crate) topic_prefix: &'m str,
     pub(crate) source_topics: &'m SourceTopics,
-    /// The names of the headers that are prepended to every record.
-    pub(crate) context_headers: Vec<String>,
+    /// The headers that are prepended to every record.
+    pub(crate) context_headers: &'m [RecordHeader],
 }
 
 impl OutboxTableBuilder<'_> {
@@ -91,9 +107,12 @@ impl OutboxTableBuilder<'_> {
             Err(error) => return vec![table_error(&relation.table, error.into())],
         };
 
-        // Building stops at the first problem, so the columns are first examined one by one.
+        // Building stops at the first problem, so the columns are first examined one by one. A transform can
+        // give the converters something else.
+        let is_reshaped = self.chain.reshapes().any(|it| !it.is_unwrap());
         let mut problems: Vec<TableProblem> = self
             .encoded_columns(&plan)
+            .filter(|_| !is_reshaped)
             .filter_map(|(converter, index)| self.encoder(converter, relation, index, facts).err())
             .collect();
         if problems.is_empty() {
@@ -130,47 +149,29 @@ impl OutboxTableBuilder<'_> {
         let envelope = self.envelope(relation, facts, &plan, &source)?;
         columns.check_types(&plan, message)?;
 
-        let key = self.key_encoder(relation, facts, &plan)?;
-        let payload_column = match message.value_field() {
-            Some(_) => Column::json(),
-            None => columns.column_for(&converters.value, plan.payload_column())?,
+        let payload = PayloadColumn {
+            column: match message.value_field() {
+                Some(_) => Column::json(),
+                None => columns.column_for(&converters.value, plan.payload_column())?,
+            },
+            name: field_name(plan.payload_column()),
+            envelope,
         };
-        let payload_name = field_name(plan.payload_column());
+        let path = self.path((relation, facts), &plan, payload, &source)?;
 
         // Selected headers are text, so the header converter must accept that.
         let selected_headers = plan.selected_headers_column();
         if let Some(index) = selected_headers {
             bind(&converters.header, &Column::text(), relation, index)?;
         }
-        let header_names = plan.headers().iter().map(|header| header.name.clone());
 
-        Ok(OutboxTable {
+        let table = RoutedTable {
             name: relation.table.clone(),
             computed: ComputedColumns::new(message, &plan, (relation, facts)).map(Box::new),
-            key,
-            key_with_schema: self.key_with_schema(relation, facts, &plan)?,
+            has_key: message.key_source() != KeySource::None,
+            key_field: message.key_field().cloned(),
             value_field: message.value_field().cloned(),
             selected_headers: selected_headers.zip(message.headers.clone()),
-            payload: self.payload_encoder(
-                relation,
-                &plan,
-                payload_column,
-                payload_name,
-                envelope,
-            )?,
-            headers: plan
-                .headers()
-                .iter()
-                .map(|header| self.encoder(&converters.header, relation, header.column, facts))
-                .collect::<Result<_, _>>()?,
-            transforms: TransformCache::new(
-                self.chain,
-                self.source_topic(&relation.table),
-                self.context_headers.clone(),
-                header_names.collect(),
-            )?,
-            without_defaults: None,
-            watched_payload: None,
             has_two_texts: has_two_texts(relation, facts, &plan),
             is_traced: self.chain.is_traced(self.source_topic(&relation.table)),
             old_key: OldKey::new(primary_key(&columns), field_name, &source),
@@ -183,7 +184,40 @@ impl OutboxTableBuilder<'_> {
                 .map(|index| timestamp(relation, index, columns.column(index)?))
                 .transpose()?,
             plan,
+        };
+        Ok(OutboxTable {
+            table,
+            path,
+            without_defaults: None,
+            watched_payload: None,
         })
+    }
+
+    /// Follows a table's inserts through the transforms, which must all be supported.
+    pub(super) fn predict(&self, table: &TableName) -> Result<Prediction, PlanError> {
+        let insert = self
+            .chain
+            .predict_any(&self.source_topic(table), ValueKind::Change);
+        let insert = insert.map_err(|error| PlanError::Transforms(error.into()))?;
+        match insert.unsupported {
+            Some(alias) => Err(PlanError::Transforms(ChainError::Unknown(alias))),
+            None => Ok(insert),
+        }
+    }
+
+    /// Prepares the records that Debezium's connector makes of a table's changes.
+    pub(super) fn change_table(
+        &self,
+        relation: &Relation,
+        facts: &TableFacts,
+    ) -> Result<ChangeTable, TableProblem> {
+        ChangeTable::new(
+            relation,
+            facts,
+            self.changes,
+            self.converters,
+            self.topic_prefix,
+        )
     }
 
     /// Returns the topic with which a table's changes enter the transforms.
@@ -228,12 +262,6 @@ impl OutboxTableBuilder<'_> {
             }
         };
 
-        // An envelope is a struct, which not every converter can write.
-        self.converters
-            .value
-            .check(&Schema::required(Kind::Struct([].into())))
-            .map_err(|error| converter_problem(relation, plan.payload_column(), error))?;
-
         Ok(Some(Envelope::new(source.to_owned(), fields, version)))
     }
 
@@ -272,7 +300,11 @@ impl OutboxTableBuilder<'_> {
         .chain(headers.map(|header| (&converters.header, header.column)))
     }
 
-    fn columns<'t>(&'t self, relation: &'t Relation, facts: &'t TableFacts) -> TableColumns<'t> {
+    pub(super) fn columns<'t>(
+        &'t self,
+        relation: &'t Relation,
+        facts: &'t TableFacts,
+    ) -> TableColumns<'t> {
         TableColumns {
             relation,
             facts,
@@ -330,7 +362,26 @@ fn bind(
     encoder.map_err(|error| converter_problem(relation, index, error))
 }
 
-impl OutboxTable {
+impl Deref for OutboxTable {
+    type Target = RoutedTable;
+
+    fn deref(&self) -> &RoutedTable {
+        &self.table
+    }
+}
+
+impl RoutedTable {
+    /// Returns the key before conversion, or `None` if there is none or it cannot be extracted.
+    pub(super) fn raw_key<'a>(&self, column: Option<&'a [u8]>) -> Option<Cow<'a, [u8]>> {
+        let Some(selector) = &self.key_field else {
+            return column.filter(|_| self.has_key).map(Cow::Borrowed);
+        };
+        Some(match selector.key(column).ok()?? {
+            Cow::Borrowed(key) => Cow::Borrowed(key.as_bytes()),
+            Cow::Owned(key) => Cow::Owned(key.into_bytes()),
+        })
+    }
+
     /// Returns whether the row has a NULL in a column that is used to build events.
     pub(super) fn has_null(&self, row: &Row<'_>) -> bool {
         (0..row.len())

@@ -8,11 +8,12 @@ use super::avro::{AvroSerializer, AvroSerializers};
 use super::envelope::{Envelope, EnvelopeNames};
 use super::problem::{EventProblem, TranslationFailure};
 use super::selected::SelectedHeaders;
+use super::shortcut::Effect;
 use crate::convert::avro::{self, AvroError, Input};
 use crate::convert::{
     Column, ConvertError, Converter, Data, Encoder, Expansion, Kind, Piece, Schema,
 };
-use crate::model::{Outbox, Properties, RateLimit, Row, SchemaMetadata, TableName, Value};
+use crate::model::{Outbox, Properties, RateLimit, Row, TableName, Value};
 
 /// The way in which a table's record values are written.
 pub(crate) enum Payload {
@@ -51,8 +52,6 @@ pub(crate) struct PayloadOptions {
     pub(crate) tombstone_on_empty: bool,
     pub(crate) expansion: Option<Expansion>,
     pub(crate) envelope: Option<Envelope>,
-    /// Whether `SetSchemaMetadata` can apply.
-    pub(crate) has_metadata: bool,
 }
 
 /// A row's payload, with the rest of what its record's value can be built from.
@@ -67,7 +66,6 @@ pub(super) struct PayloadInput<'i, 'r, 'p> {
 }
 
 /// The caches and buffers that the encoders of all tables share, and keep between events.
-#[derive(Debug)]
 pub(crate) struct TranslationState {
     pub(crate) names: EnvelopeNames,
     pub(crate) expansion_warnings: RateLimit,
@@ -75,6 +73,8 @@ pub(crate) struct TranslationState {
     /// The properties of the current event.
     pub(crate) properties: Properties,
     pub(crate) avro: AvroSerializers,
+    /// What the transforms do to the current event, if it takes the shortcut.
+    pub(super) effect: Option<Arc<Effect>>,
 }
 
 impl PayloadEncoder {
@@ -89,11 +89,9 @@ impl PayloadEncoder {
             tombstone_on_empty,
             expansion,
             envelope,
-            has_metadata,
         } = options;
         let has_default = column.schema().default.is_some();
-        let is_plain =
-            !tombstone_on_empty && expansion.is_none() && envelope.is_none() && !has_metadata;
+        let is_plain = !tombstone_on_empty && expansion.is_none() && envelope.is_none();
         let processing = (!is_plain).then(|| PayloadProcessing {
             converter: converter.clone(),
             column,
@@ -114,7 +112,6 @@ impl PayloadEncoder {
     pub(super) fn write<'a>(
         &self,
         input: &PayloadInput<'_, '_, 'a>,
-        metadata: Option<&SchemaMetadata>,
         state: &mut TranslationState,
         arena: &mut Vec<u8>,
     ) -> Result<(Piece<'a>, bool), EventProblem> {
@@ -128,8 +125,7 @@ impl PayloadEncoder {
             return Ok((Piece::Null, true));
         }
 
-        let metadata = metadata.filter(|_| processing.converter.has_schemas());
-        let Some((schema, data)) = processing.build(input, metadata, state)? else {
+        let Some((schema, data)) = processing.build(input, state)? else {
             return Ok((self.encoder.encode(payload, arena)?, is_null));
         };
         let piece = write(&processing.converter, (&schema, &data), arena)?;
@@ -168,7 +164,6 @@ impl AvroPayload {
     pub(super) fn write(
         &mut self,
         input: &PayloadInput<'_, '_, '_>,
-        metadata: Option<&SchemaMetadata>,
         state: &mut TranslationState,
     ) -> Result<bool, TranslationFailure> {
         let processing = &self.processing;
@@ -184,18 +179,8 @@ impl AvroPayload {
             let is_exact = avro.needs_exact_schema(processing.envelope.is_some());
             let value = processing.build_avro_input(input, is_exact, &mut state.names)?;
             let is_null = value.is_null()?;
-            avro.set_input(value.with_metadata(metadata))?;
+            avro.set_input(value)?;
             return Ok(is_null);
-        }
-
-        // The encoder caches its schemas regardless of the topic. Metadata depends on the topic, so
-        // a value that has any must bypass the encoder.
-        if metadata.is_some()
-            && let Some((schema, data)) = processing.build(input, metadata, state)?
-            && let Some(avro) = &mut state.avro.value
-        {
-            avro.set_data(&schema, &data)?;
-            return Ok(data.is_null());
         }
 
         self.write_body(input, state)
@@ -241,13 +226,12 @@ impl PayloadProcessing {
     fn build(
         &self,
         input: &PayloadInput<'_, '_, '_>,
-        metadata: Option<&SchemaMetadata>,
         state: &mut TranslationState,
     ) -> Result<Option<(Schema, Data)>, EventProblem> {
         let expanded = self.expand(input.table, input.payload, &mut state.expansion_warnings);
         let mut value = match expanded {
             Some(expanded) => expanded,
-            None if self.envelope.is_none() && metadata.is_none() => return Ok(None),
+            None if self.envelope.is_none() => return Ok(None),
             None => (
                 self.column.schema().clone(),
                 read_or_default(&self.column, input.payload)?,
@@ -256,9 +240,7 @@ impl PayloadProcessing {
         if let Some(envelope) = &self.envelope {
             value = envelope.wrap(input.row, input.route, value, &mut state.names)?;
         }
-
-        let (schema, data) = value;
-        Ok(Some((schema.with_metadata(metadata), data)))
+        Ok(Some(value))
     }
 
     /// Like [`Self::build`], for a serialiser that selects its schema from the registry.

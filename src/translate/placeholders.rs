@@ -18,7 +18,7 @@ impl EventTranslator {
         relation: &Relation,
         facts: &TableFacts,
     ) -> Vec<Finding> {
-        let Ok(plan) = self.router.plan(relation) else {
+        let Some(plan) = self.router_plan(relation) else {
             return Vec::new();
         };
         let columns = TableColumns {

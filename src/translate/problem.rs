@@ -4,7 +4,7 @@ use super::avro::UnresolvedSchema;
 use crate::convert::avro::AvroError;
 use crate::convert::{ConvertError, ExpansionError, UnsupportedType};
 use crate::model::{MatchError, RelationId, SchemaRejection, TableName};
-use crate::router::{PlanError, RouteError, SelectorError};
+use crate::router::{PlanError, RouteError, SelectorError, TransformError};
 
 /// The reason why an event could not be translated into a record.
 #[derive(Debug, thiserror::Error)]
@@ -25,6 +25,8 @@ pub(crate) enum TranslationFailure {
     Selector(SelectorError),
     /// The event's document lacks this payload property.
     MissingPayload(String),
+    /// The record does not suit a transform, as this message explains.
+    Transform(String),
     /// The key or value has no usable Avro schema.
     Schema(SchemaRejection),
     /// The record needs a schema ID that is not known yet.
@@ -55,6 +57,15 @@ impl<T: Into<EventProblem>> From<T> for TranslationFailure {
 impl From<TranslateError> for TranslationFailure {
     fn from(error: TranslateError) -> Self {
         Self::Record(RecordError::Other(error))
+    }
+}
+
+impl From<TransformError> for TranslationFailure {
+    fn from(error: TransformError) -> Self {
+        match error {
+            TransformError::Chain(error) => RouteError::Transforms(error).into(),
+            TransformError::Rejected(message) => Self::Transform(message),
+        }
     }
 }
 

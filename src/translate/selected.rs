@@ -6,11 +6,10 @@ use std::ops::Range;
 use super::avro::AvroSerializer;
 use super::payload::write;
 use super::problem::TranslationFailure;
-use super::record::Headers;
 use crate::convert::avro::{ColumnEncoder, Input};
 use crate::convert::{ConvertError, Converter, Encoder, Piece, Schema};
 use crate::model::{Header, Value};
-use crate::router::Selector;
+use crate::router::{Part, RecordHeader, Selector};
 
 /// The prefixes of the headers that outboxd and Debezium add, and that `audit` and the sinks trust.
 const RESERVED_PREFIXES: [&str; 2] = ["__outboxd.", "__debezium."];
@@ -61,20 +60,6 @@ impl KeyEncoder {
                 Piece::Arena(start..arena.len())
             }
         })
-    }
-
-    /// Returns the key before conversion, or `None` if there is none or it cannot be extracted.
-    pub(super) fn raw_key<'a>(&self, column: Option<&'a [u8]>) -> Option<Cow<'a, [u8]>> {
-        match self {
-            Self::Column(_) | Self::Avro(None, _) => column.map(Cow::Borrowed),
-            Self::Field(selector, _) | Self::Avro(Some(selector), _) => {
-                Some(match selector.key(column).ok()?? {
-                    Cow::Borrowed(key) => Cow::Borrowed(key.as_bytes()),
-                    Cow::Owned(key) => Cow::Owned(key.into_bytes()),
-                })
-            }
-            Self::None => None,
-        }
     }
 }
 
@@ -155,32 +140,38 @@ impl SelectedHeaders {
 
     /// Adds the headers in `json`. A member is skipped if it would duplicate one of the event's
     /// `own` headers or one that has been added, or has a reserved name.
-    pub(super) fn select(
+    pub(super) fn select<'n>(
         &mut self,
         (selector, json): (&Selector, Option<&[u8]>),
-        own: &Headers<'_>,
+        own: impl Iterator<Item = &'n str> + Clone,
         converter: &Converter,
         arena: &mut Vec<u8>,
     ) -> Result<(), TranslationFailure> {
         let named = self.headers.len();
         for (name, text) in selector.headers(json)? {
-            let taken = || {
-                own.iter()
-                    .map(|(name, _)| *name)
-                    .chain(self.names().take(named))
+            let is_taken = |is_same: HeaderEquivalence| {
+                own.clone().any(|other| is_same(other, &name))
+                    || self.names().take(named).any(|other| is_same(other, &name))
             };
             let is_reserved = RESERVED_PREFIXES.iter().any(|it| name.starts_with(it));
-            if is_reserved || taken().any(|other| other == name) {
+            if is_reserved || is_taken(|first, second| first == second) {
                 continue;
             }
 
-            let is_displaced = taken().any(|other| (self.is_same_header)(other, &name));
+            let is_displaced = is_taken(self.is_same_header);
             self.add(&name, Some(text.as_bytes()), converter, arena)?;
             if is_displaced {
                 self.displaced.extend(self.headers.pop());
             }
         }
         Ok(())
+    }
+
+    /// Moves the headers, apart from the displaced ones, to a Connect record's.
+    pub(super) fn move_to(&mut self, headers: &mut Vec<RecordHeader>, arena: &[u8]) {
+        let selected = self.headers(arena);
+        headers.extend(selected.map(|it| RecordHeader::new(it.name, Part::converted(it.value))));
+        self.headers.clear();
     }
 
     pub(super) fn is_empty(&self) -> bool {

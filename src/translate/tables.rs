@@ -9,6 +9,7 @@ use std::collections::HashSet;
 use super::omission::{DiscardLog, ForeignTable};
 use super::outbox_table::{OutboxTable, OutboxTableBuilder, table_error};
 use super::problem::{TableProblem, TranslateError};
+use super::unrouted::UnroutedTable;
 use super::{Event, EventTranslator};
 use crate::model::{
     Relation, RelationId, TableFacts, TableKind, TableName, TypeName, TypeNames, TypeOid,
@@ -18,6 +19,8 @@ use crate::router::Plan;
 /// The classification of a table in the stream.
 pub(super) enum StreamTable {
     Outbox(Box<OutboxTable>),
+    /// An outbox whose changes do not reach the router.
+    Unrouted(Box<UnroutedTable>),
     /// A published table that is not one of this connector's outboxes.
     Foreign(ForeignTable),
     /// A table whose rows are discarded on purpose.
@@ -43,7 +46,7 @@ pub(super) struct StreamTables {
 }
 
 impl StreamTables {
-    /// Returns the table if the stream has described it as an outbox.
+    /// Returns the table if the stream has described it as an outbox that the router handles.
     pub(super) fn outbox(&self, id: RelationId) -> Option<&OutboxTable> {
         match self.described.get(&id) {
             Some(StreamTable::Outbox(table)) => Some(table),
@@ -51,21 +54,28 @@ impl StreamTables {
         }
     }
 
-    /// Returns the outbox that encodes a table's rows, or `None` if they are not events.
+    /// Returns the table if the stream has described it as an outbox that no router handles.
+    pub(super) fn unrouted(&self, id: RelationId) -> Option<&UnroutedTable> {
+        match self.described.get(&id) {
+            Some(StreamTable::Unrouted(table)) => Some(table),
+            _ => None,
+        }
+    }
+
+    /// Returns the table of a row that is to be encoded.
     ///
     /// # Errors
     /// Fails if the rows may be events but cannot be encoded, so that none is discarded (rule R12).
-    pub(super) fn outbox_to_encode(
+    pub(super) fn table_to_encode(
         &mut self,
         id: RelationId,
-    ) -> Result<Option<&mut OutboxTable>, TranslateError> {
+    ) -> Result<&mut StreamTable, TranslateError> {
         match self.described.get_mut(&id) {
-            Some(StreamTable::Outbox(table)) => Ok(Some(table)),
-            Some(StreamTable::Foreign(_) | StreamTable::Ignored) => Ok(None),
             Some(StreamTable::PossiblyRenamed { current, known }) => {
                 let known = known.clone();
                 Err(table_error(current, TableProblem::Renamed { known }))
             }
+            Some(table) => Ok(table),
             None => Err(TranslateError::Undescribed(id)),
         }
     }
@@ -86,7 +96,12 @@ impl EventTranslator {
             .iter()
             .any(|converter| converter.needs_column_metadata())
             || columns.any(|column| column.type_oid.is_user_defined())
-            || self.tables.with_nulls.contains(&relation.id);
+            || self.tables.with_nulls.contains(&relation.id)
+            || self.is_unrouted(relation)
+            || self
+                .settings
+                .chain
+                .needs_envelope(&self.table_builder().source_topic(&relation.table));
         Ok(is_needed && self.kind(relation)? == TableKind::Outbox)
     }
 
@@ -128,13 +143,33 @@ impl EventTranslator {
     /// dropped columns are reported as missing.
     fn kind(&self, relation: &Relation) -> Result<TableKind, TranslateError> {
         let table = &relation.table;
-        let is_known = self.tables.known_outboxes.contains(&relation.id);
+        let is_known =
+            self.tables.known_outboxes.contains(&relation.id) && !self.is_unrouted(relation);
         let selection = &self.settings.selection;
         let result = selection.kind(table, |name| is_known || has_column(relation, name));
         result.map_err(|reason| TranslateError::TableName {
             table: table.clone(),
             why: reason,
         })
+    }
+
+    fn is_unrouted(&self, relation: &Relation) -> bool {
+        self.settings.selection.is_unrouted(&relation.table)
+    }
+
+    /// Returns the router's plan for a table, if the router handles it and finds its columns.
+    pub(super) fn router_plan(&self, relation: &Relation) -> Option<Plan> {
+        let plan = self.router.plan(relation).ok();
+        plan.filter(|_| !self.is_unrouted(relation))
+    }
+
+    fn build_unrouted(
+        &self,
+        relation: &Relation,
+        facts: &TableFacts,
+    ) -> Result<UnroutedTable, TranslateError> {
+        let table = UnroutedTable::new(&self.table_builder(), relation, facts);
+        table.map_err(|problem| table_error(&relation.table, problem))
     }
 
     /// Registers a table definition, which applies from this point in the stream.
@@ -145,6 +180,11 @@ impl EventTranslator {
     ) -> Result<(), TranslateError> {
         let selection = &self.settings.selection;
         let table = match self.kind(relation)? {
+            TableKind::Outbox if self.is_unrouted(relation) => {
+                let table = self.build_unrouted(relation, facts)?;
+                self.tables.known_outboxes.insert(relation.id);
+                StreamTable::Unrouted(Box::new(table))
+            }
             // For an unreadable table, this reports the missing required columns.
             TableKind::Outbox | TableKind::Unreadable => {
                 let mut outbox = self.table_builder().build(relation, facts)?;
@@ -196,6 +236,7 @@ impl EventTranslator {
     pub(crate) fn outbox_name(&self, id: RelationId) -> Result<Option<&TableName>, TranslateError> {
         match self.tables.described.get(&id) {
             Some(StreamTable::Outbox(table)) => Ok(Some(&table.name)),
+            Some(StreamTable::Unrouted(table)) => Ok(Some(&table.name)),
             Some(_) => Ok(None),
             None => Err(TranslateError::Undescribed(id)),
         }
@@ -208,6 +249,9 @@ impl EventTranslator {
 
     /// Returns all problems that prevent this table from being relayed.
     pub(crate) fn problems(&self, relation: &Relation, facts: &TableFacts) -> Vec<TranslateError> {
+        if self.is_unrouted(relation) {
+            return Vec::from_iter(self.build_unrouted(relation, facts).err());
+        }
         self.table_builder().problems(relation, facts)
     }
 
@@ -218,22 +262,31 @@ impl EventTranslator {
         facts: &TableFacts,
     ) -> Vec<String> {
         let builder = self.table_builder();
-        let columns = builder.differing_defaults(relation, facts);
+        let columns = if self.is_unrouted(relation) {
+            let (columns, converter) =
+                (builder.columns(relation, facts), &builder.converters.value);
+            let indexes = 0..relation.columns.len();
+            indexes
+                .filter_map(|index| columns.differing_default(converter, index))
+                .collect()
+        } else {
+            builder.differing_defaults(relation, facts)
+        };
         columns.into_iter().map(str::to_owned).collect()
     }
 
     pub(super) fn table_builder(&self) -> OutboxTableBuilder<'_> {
         let settings = &self.settings;
-        let context = self.headers.context.iter();
         OutboxTableBuilder {
             router: &self.router,
             converters: &settings.converters,
             avro: &self.state.avro,
             expansion: settings.expansion,
             chain: &settings.chain,
+            changes: &settings.changes,
             topic_prefix: &settings.topic_prefix,
             source_topics: settings.selection.source_topics(),
-            context_headers: context.map(|(name, _)| name.clone()).collect(),
+            context_headers: &self.headers.context,
         }
     }
 }

@@ -11,8 +11,8 @@ use crate::model::{
     Column, Naming, Relation, Row, TableFacts, TableFilter, TableName, TypeOid, Value,
 };
 use crate::router::{
-    Action, Condition, MessageKey, MessageOptions, Predicate, Selector, Step, TopicTemplate,
-    parse_placements,
+    ChainStep, Condition, MessageKey, MessageOptions, Predicate, Selector, TopicTemplate,
+    Transform, parse_placements,
 };
 
 const CONTENT: &str = r#"{"order":{"id":"A\u002d1"},"data":{ "n": 1.50 },"meta":{"tenant":"north","id":"9","kind":"x","__outboxd.error.id":"9","n":2}}"#;
@@ -48,6 +48,7 @@ fn config([topic, key, value, headers]: [&str; 4]) -> TranslatorConfig<'static> 
         avro: Default::default(),
         expansion: None,
         chain: Arc::default(),
+        changes: Arc::default(),
         topic_prefix: "shop".to_owned(),
         selection: TableSelection::new(TableFilter::new(None, None).unwrap()),
         messages: Some(NameFilter::All),
@@ -183,23 +184,15 @@ fn headers_do_not_carry_over_to_the_next_event() {
 
 #[test]
 fn transforms_see_each_events_own_headers() {
-    let drop_if_internal = Step {
-        action: Action::Drop,
-        condition: Some(Condition {
-            predicate: Predicate::HasHeaderKey("internal".to_owned()),
-            negated: false,
-        }),
-    };
-    let drop_headers = Step {
-        action: Action::DropHeaders(["kind".to_owned(), "b".to_owned()].into()),
-        condition: None,
+    let is_internal = Condition {
+        predicate: Predicate::HasHeaderKey("internal".to_owned()),
+        negated: false,
     };
     let mut config = config(["orders", "none", "kind", "content"]);
-    config.chain = Arc::new(Chain::new(
-        vec![],
-        None,
-        vec![drop_if_internal, drop_headers],
-    ));
+    Arc::make_mut(&mut config.chain).steps.extend([
+        ChainStep::new("internal", Transform::Filter, Some(is_internal)),
+        Transform::DropHeaders(["kind".to_owned(), "b".to_owned()].into()).into(),
+    ]);
     let mut translator = translator(config);
     for (content, expected) in [
         ("{}", "orders|NULL|paid |id=7"),

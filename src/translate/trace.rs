@@ -8,7 +8,9 @@ use crate::model::{
     DIAGNOSTIC_ID_HEADER, Header, Relation, TRACEPARENT_HEADER, TRACESTATE_HEADER, TraceParent,
     advice,
 };
-use crate::router::{self, Chain, EventTrace, ID_HEADER, Selector, TraceOptions, TraceProblem};
+use crate::router::{
+    self, EventTrace, ID_HEADER, Selector, TraceOptions, TraceProblem, TransformChain,
+};
 
 /// The headers whose value is a `traceparent`.
 const PARENT_HEADERS: [&str; 2] = [TRACEPARENT_HEADER, DIAGNOSTIC_ID_HEADER];
@@ -30,7 +32,7 @@ impl TraceHeaders {
     /// Returns `None` unless the connector is configured for tracing.
     pub(super) fn new(
         router: &router::RouterSettings,
-        chain: &Chain,
+        chain: &TransformChain,
         topic_prefix: &str,
     ) -> Option<Self> {
         let options = router.message().trace.clone()?;
@@ -50,7 +52,7 @@ impl TraceHeaders {
             names,
             removed,
             is_embedded: columns.any(|(column, _)| column == options.context.column),
-            are_messages_traced: chain.is_traced(Chain::message_topic(topic_prefix)),
+            are_messages_traced: chain.is_traced(TransformChain::message_topic(topic_prefix)),
             options,
             current: EventTrace::default(),
         })
@@ -148,7 +150,7 @@ impl EventTranslator {
         };
         let options = Some(&trace.options).filter(|it| !it.is_implied)?;
         let source_topic = self.table_builder().source_topic(&relation.table);
-        let plan = self.router.plan(relation).ok()?;
+        let plan = self.router_plan(relation)?;
         let mut columns = options.selectors().zip(plan.trace_columns());
         let (Selector { column, option, .. }, _) = columns.find(|(_, index)| index.is_none())?;
         self.settings.chain.is_traced(source_topic).then(|| {

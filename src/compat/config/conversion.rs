@@ -7,6 +7,7 @@ use crate::config::{
     ConfigErrors, Connector, CosmosSettings, PostgresSettings, Settings, SqlServerSettings,
     WalSettings, refuse_connector,
 };
+use crate::router::Chain;
 use crate::sink::SinkOptions;
 
 /// Converts a connector, unless it uses a source or sink that the released types cannot name.
@@ -53,8 +54,7 @@ fn refuse(settings: &Settings, key: &str) -> ConfigErrors {
     )
 }
 
-fn to_common(mut settings: Settings) -> Result<Common, ConfigErrors> {
-    Arc::make_mut(&mut settings.transforms).carried_avro = settings.avro.clone();
+fn to_common(settings: Settings) -> Result<Common, ConfigErrors> {
     let sink = SinkOptions::from_driver(&*settings.sink, settings.transactions.as_ref());
     let sink = sink.ok_or_else(|| refuse(&settings, "outboxd.sink.type"))?;
     Ok(Common {
@@ -62,7 +62,11 @@ fn to_common(mut settings: Settings) -> Result<Common, ConfigErrors> {
         file: settings.file,
         worker: settings.worker,
         router: settings.router.into(),
-        transforms: settings.transforms,
+        transforms: Arc::new(Chain {
+            core: settings.transforms,
+            carried_avro: settings.avro,
+            carried_changes: settings.changes,
+        }),
         expansion: settings.expansion,
         decoding: settings.decoding,
         convert: settings.convert,
@@ -92,9 +96,9 @@ impl From<&Common> for Settings {
             file: common.file,
             worker: common.worker,
             router: common.router.into(),
-            changes: Arc::default(),
+            changes: Arc::clone(&common.transforms.carried_changes),
             avro: common.transforms.carried_avro.clone(),
-            transforms: common.transforms,
+            transforms: Arc::clone(&common.transforms.core),
             expansion: common.expansion,
             decoding: common.decoding,
             convert: common.convert,

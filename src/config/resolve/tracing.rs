@@ -4,7 +4,7 @@ use super::message::parse_optional;
 use super::{ConfigReader, runtime};
 use crate::config::transforms::{TRACING_KEYS, Transforms};
 use crate::model::{JsonPath, Propagation};
-use crate::router::{Chain, Selector, TraceOptions};
+use crate::router::{Selector, TraceOptions, TransformChain};
 
 const COLUMN: &str = TRACING_KEYS[0];
 const SPAN_NAME: &str = TRACING_KEYS[1];
@@ -113,7 +113,7 @@ fn warn_about_lost_spans(reader: &mut ConfigReader<'_>) {
 pub(super) fn apply_condition(
     reader: &ConfigReader<'_>,
     transforms: &Transforms,
-    chain: &mut Chain,
+    chain: &mut TransformChain,
 ) {
     // With OpenTelemetry's SDK, the event router traces the events that the predicate excludes.
     if !is_unconditional(reader, transforms) && !runtime::is_tracing(reader) {

@@ -1,7 +1,8 @@
 //! Tests of files with which Debezium delivers, although a part of them has no effect there.
 
 use super::*;
-use crate::router::TransformRecord;
+use crate::convert::Schema;
+use crate::router::{ConnectRecord, Part, TransformChain, TransformError};
 
 #[track_caller]
 fn assert_one(findings: &[String], expected: &str) {
@@ -103,17 +104,20 @@ fn schema_metadata_follows_the_order_and_predicates_of_the_transforms() {
         ),
         ("predicates.p.pattern", "orders"),
     ]);
-    let chain = fixture.config().transforms.clone();
+    let mut chain = TransformChain::clone(&fixture.config().transforms);
     for (topic, name) in [("a", "Order"), ("b", "Event")] {
-        let metadata = chain
-            .metadata(&TransformRecord::bare(topic.to_owned()))
+        let text = Part::new(Schema::text(), "".into());
+        let mut record = ConnectRecord::new(topic.into(), text.clone(), text);
+        chain
+            .apply::<TransformError>(&mut record, |_| Ok(()))
             .unwrap();
-        let (key, value) = (metadata.key.unwrap(), metadata.value.unwrap());
+
+        let (key, value) = (record.key.schema.unwrap(), record.value.schema.unwrap());
         assert_eq!(
             (value.name.as_deref(), value.version),
             (Some(name), Some(2))
         );
-        assert_eq!((key.name, key.version), (None, Some(3)));
+        assert_eq!((key.name.as_deref(), key.version), (None, Some(3)));
     }
     assert_one(
         &fixture.set("transforms.key.schema.version=").problems(),

@@ -79,6 +79,7 @@ pub(crate) fn of_event(error: &EventError) -> Cause {
         } => failure.cause(),
         EventRejection::Event(_)
         | EventRejection::Selector(_)
+        | EventRejection::Transform(_)
         | EventRejection::MissingPayload(_) => Cause::EventRejected,
     }
 }

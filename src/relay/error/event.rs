@@ -38,6 +38,7 @@ impl EventError {
         match &self.why {
             EventRejection::Event(_)
             | EventRejection::Selector(_)
+            | EventRejection::Transform(_)
             | EventRejection::MissingPayload(_) => true,
             EventRejection::Schema(rejection) => rejection.is_event_specific,
             EventRejection::Record(failure) => failure.is_event_specific(),
@@ -130,6 +131,9 @@ pub enum EventRejection {
         "the document has no property '{0}' for the payload; name the right one in outboxd.cosmos.payload, or write it as null to send an empty message"
     )]
     MissingPayload(String),
+    /// The record does not suit a transform.
+    #[error("{0}")]
+    Transform(String),
     /// The key or value has no usable Avro schema.
     #[error(transparent)]
     Schema(SchemaRejection),

@@ -66,6 +66,7 @@ fn build_rules<'c>(
         converters: config.convert.clone(),
         avro: config.avro.clone(),
         expansion: config.expansion,
+        changes: Arc::clone(&config.changes),
         chain: Arc::clone(&config.transforms),
         topic_prefix: config.topic_prefix.clone(),
         selection: origin.tables.clone(),

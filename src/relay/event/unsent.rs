@@ -25,6 +25,7 @@ impl From<TranslationFailure> for SendFailure {
             TranslationFailure::MissingPayload(property) => {
                 Self::Event(EventRejection::MissingPayload(property))
             }
+            TranslationFailure::Transform(cause) => Self::Event(EventRejection::Transform(cause)),
             TranslationFailure::Schema(cause) => Self::Event(EventRejection::Schema(cause)),
             TranslationFailure::Unresolved(schema) => Self::Unresolved(schema),
         }

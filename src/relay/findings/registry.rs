@@ -8,7 +8,6 @@ use crate::config::Settings;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{AvroConverter, Cause, SchemaSelection, TopicName, advice};
 use crate::registry::{RegistryClient, RegistryError};
-use crate::router::TransformRecord;
 use fitness::EventForm;
 
 /// The number of topics whose subjects are checked.
@@ -19,18 +18,7 @@ pub(crate) async fn check_registries(
     config: &Settings,
     routed_topics: &[TopicName],
 ) -> Vec<Finding> {
-    let chain = &config.transforms;
-    let destination = |topic: &TopicName| {
-        let mut record = TransformRecord {
-            is_event: true,
-            ..TransformRecord::bare(topic.as_str().to_owned())
-        };
-        chain
-            .apply_after_router(&mut record)
-            .ok()
-            .filter(|is_sent| *is_sent)?;
-        chain.destination(record.topic).ok()
-    };
+    let destination = |topic: &TopicName| config.transforms.after_router(topic.as_str());
     let checks = config.avro.iter().map(|converter| {
         let converter = Arc::clone(converter);
         let topics = routed_topics.iter().filter_map(destination);

@@ -1,57 +1,53 @@
-//! `SetSchemaMetadata` after the router. The released [`super::Action`] cannot take a variant for it.
+//! `org.apache.kafka.connect.transforms.SetSchemaMetadata`: sets a schema's name or version.
 
-use super::{Chain, ChainError, Condition, TransformRecord, apply};
-use crate::model::{RecordMetadata, SchemaMetadata};
+use std::sync::Arc;
+
+use crate::convert::Schema;
+use crate::model::SchemaMetadata;
+use crate::router::{ConnectRecord, ENVELOPE_SUFFIX, Outline, ValueKind};
 
 #[derive(Debug, Clone)]
-pub(crate) struct MetadataStep {
-    /// The number of other steps between the router and this one.
-    pub(crate) position: usize,
-    pub(crate) condition: Option<Condition>,
+pub(crate) struct SetSchemaMetadata {
     pub(crate) is_key: bool,
-    pub(crate) metadata: SchemaMetadata,
+    metadata: SchemaMetadata,
+    /// The last schema, and what it became.
+    last: Option<(Arc<Schema>, Arc<Schema>)>,
 }
 
-impl Chain {
-    pub(crate) fn with_metadata(self, metadata: Vec<MetadataStep>) -> Self {
-        Self { metadata, ..self }
-    }
-
-    pub(crate) fn has_metadata(&self) -> bool {
-        !self.metadata.is_empty()
-    }
-
-    /// Returns the metadata for a record as it leaves the router.
-    ///
-    /// # Errors
-    /// Returns an error if matching a pattern fails or an unsupported transform applies.
-    pub(crate) fn metadata<'c>(
-        &'c self,
-        record: &TransformRecord<'c>,
-    ) -> Result<RecordMetadata, ChainError> {
-        let mut result = RecordMetadata::default();
-        for step in &self.metadata {
-            let mut record = record.clone();
-            apply(
-                self.after.get(..step.position).unwrap_or_default(),
-                &mut record,
-            )?;
-            if let Some(condition) = &step.condition
-                && !condition.matches(&record)?
-            {
-                continue;
-            }
-            let part = if step.is_key {
-                &mut result.key
-            } else {
-                &mut result.value
-            };
-            let earlier = part.take().unwrap_or_default();
-            *part = Some(SchemaMetadata {
-                name: step.metadata.name.clone().or(earlier.name),
-                version: step.metadata.version.or(earlier.version),
-            });
+impl SetSchemaMetadata {
+    pub(crate) const fn new(is_key: bool, metadata: SchemaMetadata) -> Self {
+        Self {
+            is_key,
+            metadata,
+            last: None,
         }
-        Ok(result)
+    }
+
+    pub(super) fn apply(&mut self, record: &mut ConnectRecord) {
+        let part = if self.is_key {
+            &mut record.key
+        } else {
+            &mut record.value
+        };
+        let Some(schema) = &mut part.schema else {
+            return;
+        };
+
+        self.last.take_if(|(last, _)| !Arc::ptr_eq(last, schema));
+        let (_, renamed) = self.last.get_or_insert_with(|| {
+            let renamed = Schema::clone(schema).with_metadata(Some(&self.metadata));
+            (Arc::clone(schema), Arc::new(renamed))
+        });
+        *schema = Arc::clone(renamed);
+    }
+
+    pub(super) fn predict(&self, outline: &mut Outline) {
+        outline.needs_content = true;
+
+        let name = self.metadata.name.as_deref().filter(|_| !self.is_key);
+        let hides_envelope = name.is_some_and(|name| !name.ends_with(ENVELOPE_SUFFIX));
+        if hides_envelope && outline.value != ValueKind::Null {
+            outline.value = ValueKind::Other;
+        }
     }
 }

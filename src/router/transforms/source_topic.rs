@@ -1,9 +1,10 @@
 //! Chooses the source topic that a chain's predicates were written for.
 
-use super::{Chain, Condition, PreRouteOutcome, Predicate, TransformRecord, apply};
-use crate::model::SourceTopics;
+use super::{Condition, Predicate, TransformChain};
+use crate::model::{Disposition, SourceTopics};
+use crate::router::{Outline, ValueKind};
 
-impl Chain {
+impl TransformChain {
     /// Returns the topic with which a table's changes enter the chain.
     ///
     /// This is Debezium's, unless a pattern matches only the name without the database, which earlier
@@ -17,15 +18,23 @@ impl Chain {
     ) -> String {
         let full = topics.topic(prefix, table);
         let Some(short) = topics.short_topic(prefix, table) else {
-            return full;
+            // The predicates of a router's connector have always seen a table's name as it is.
+            let valid = SourceTopics::sanitise(&full);
+            let is_unrouted =
+                || !self.has_router() || self.disposition(&full) == Ok(Disposition::AsTheyAre);
+            return if valid != full && is_unrouted() {
+                valid
+            } else {
+                full
+            };
         };
+
         let results = [&short, &full].map(|topic| self.match_patterns(topic));
         let has_result = |expected| {
             let mut pairs = results[0].iter().zip(&results[1]);
             pairs.any(|(short, full)| (*short, *full) == expected)
         };
-        let bypasses_router =
-            || self.apply_before_router(&mut change(&short)) == Ok(PreRouteOutcome::PassedOver);
+        let bypasses_router = || self.disposition(&short) == Ok(Disposition::AsTheyAre);
         match has_result((true, false)) && !(has_result((false, true)) && bypasses_router()) {
             true => short,
             false => full,
@@ -42,26 +51,23 @@ impl Chain {
             }) => pattern.matches(topic).unwrap_or_default(),
             _ => false,
         };
-        let (mut record, mut results) = (change(topic), Vec::new());
-        for step in &self.before {
-            results.push(is_match(&step.condition, &record.topic));
-            let _ = apply(std::slice::from_ref(step), &mut record);
-        }
-        results.push(is_match(&self.router, &record.topic));
-        results
-    }
-}
 
-fn change(topic: &str) -> TransformRecord<'static> {
-    TransformRecord {
-        is_event: true,
-        ..TransformRecord::bare(topic.to_owned())
+        let (mut record, mut results) = (Outline::new(topic, ValueKind::Change), Vec::new());
+        let count = self.router_index().map_or(usize::MAX, |index| index + 1);
+        for step in self.steps.iter().take(count) {
+            let topic = record.topic.as_deref();
+            results.push(topic.is_some_and(|topic| is_match(&step.condition, topic)));
+            if step.will_apply(&record) == Ok(Some(true)) {
+                let _ = step.predict(&mut record);
+            }
+        }
+        results
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Action, Step};
+    use super::super::{ChainStep, Transform};
     use super::*;
     use crate::model::{Case, JavaPattern};
     use crate::router::TopicRoute;
@@ -77,26 +83,26 @@ mod tests {
 
     #[test]
     fn short_name_is_used_only_by_chains_that_were_written_for_it() {
-        let step = |action, condition| vec![Step { action, condition }];
+        let step = |transform, condition| vec![ChainStep::new("", transform, condition)];
         let rename = |from| {
             let route = TopicRoute::new(from, "events").unwrap();
-            step(Action::Reroute(Box::new(route)), None)
+            step(Transform::Rename(Box::new(route)), None)
         };
-        let drop_headers = |topic| step(Action::DropHeaders([].into()), matching(topic, false));
+        let drop_headers = |topic| step(Transform::DropHeaders([].into()), matching(topic, false));
         for (before, router, expected) in [
             (vec![], None, FULL),
             (vec![], matching(".*Outbox", false), FULL),
             (vec![], matching(FULL, false), FULL),
             (vec![], matching(SHORT, false), SHORT),
-            (step(Action::Drop, matching(FULL, true)), None, FULL),
+            (step(Transform::Filter, matching(FULL, true)), None, FULL),
             // With the other name, this filter would drop every event.
-            (step(Action::Drop, matching(SHORT, true)), None, SHORT),
+            (step(Transform::Filter, matching(SHORT, true)), None, SHORT),
             (rename(FULL), matching("events", false), FULL),
             (rename(SHORT), matching("events", false), SHORT),
             (drop_headers(SHORT), matching(FULL, false), FULL),
             (drop_headers(FULL), matching(SHORT, false), SHORT),
         ] {
-            let chain = Chain::new(before, router, Vec::new());
+            let chain = TransformChain::new([before, step(Transform::Route, router)].concat());
             let topics = SourceTopics::with_database("shop");
             let topic = chain.source_topic(&topics, "srv", &"dbo.Outbox");
             assert_eq!(topic, expected, "{chain:?}");

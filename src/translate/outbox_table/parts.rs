@@ -1,19 +1,130 @@
-//! Chooses the encoders for a table's keys and values.
+//! Chooses the path of a table's rows, and prepares it for their keys, values and headers.
 
 use std::sync::Arc;
 
-use super::{OutboxTableBuilder, bind, column_name};
+use super::{OutboxTableBuilder, RowPath, bind, column_name, converter_problem};
 use crate::convert::avro::{AvroError, ColumnEncoder};
-use crate::convert::{Column, Converter, UnsupportedType};
+use crate::convert::{Column, Converter, Kind, Schema, UnsupportedType};
 use crate::model::{KeySource, Relation, TableFacts};
-use crate::router::Plan;
+use crate::router::{Plan, Transform, TransformChain};
 use crate::translate::envelope::Envelope;
+use crate::translate::event_router::EventRouter;
 use crate::translate::payload::{AvroPayload, Payload, PayloadEncoder, PayloadOptions};
+use crate::translate::pipeline::Pipeline;
 use crate::translate::problem::TableProblem;
+use crate::translate::routed_rows::{ChangeRecords, RoutedRows, RowFields, TypedColumn};
 use crate::translate::selected::KeyEncoder;
+use crate::translate::shortcut::{Effects, Shortcut};
+
+/// What the router builds a value from.
+pub(super) struct PayloadColumn {
+    pub(super) column: Column,
+    pub(super) name: Arc<str>,
+    pub(super) envelope: Option<Envelope>,
+}
 
 impl OutboxTableBuilder<'_> {
-    pub(super) fn key_encoder(
+    /// Returns the shortcut, unless a transform can touch the keys or values. The names of the table's
+    /// schemas begin with `source`.
+    pub(super) fn path(
+        &self,
+        (relation, facts): (&Relation, &TableFacts),
+        plan: &Plan,
+        payload: PayloadColumn,
+        source: &str,
+    ) -> Result<RowPath, TableProblem> {
+        let topic = self.source_topic(&relation.table);
+        let insert = self.predict(&relation.table)?;
+        if !insert.is_routed {
+            return Err(TableProblem::Bypassed { topic });
+        }
+        if !insert.outline.needs_content {
+            let shortcut = self.shortcut((relation, facts), plan, payload, topic)?;
+            return Ok(RowPath::Shortcut(Box::new(shortcut)));
+        }
+
+        // Renaming the schema of a key from a JSON field would move released connectors' keys to other
+        // partitions.
+        let mut chain = TransformChain::clone(self.chain);
+        if self.router.settings().message().key_field().is_some() {
+            let steps = &mut chain.steps;
+            steps.retain(|it| !matches!(&it.transform, Transform::SetMetadata(it) if it.is_key));
+        }
+
+        Ok(RowPath::Chain(Box::new(RoutedRows {
+            changes: if insert.needs_envelope {
+                ChangeRecords::Complete(Box::new(self.change_table(relation, facts)?))
+            } else {
+                ChangeRecords::empty(&topic, source)
+            },
+            fields: self.row_fields((relation, facts), plan, payload)?,
+            router: EventRouter::new(self.router.settings(), self.expansion),
+            pipeline: Pipeline::new(chain, self.converters),
+        })))
+    }
+
+    fn row_fields(
+        &self,
+        (relation, facts): (&Relation, &TableFacts),
+        plan: &Plan,
+        payload: PayloadColumn,
+    ) -> Result<RowFields, TableProblem> {
+        let converters = self.converters;
+        let typed = |column, converter: &Converter, index: usize| {
+            TypedColumn::new(column, converter, index >= relation.columns.len())
+        };
+        let whole = |converter: &Converter, index| {
+            let column = self.columns(relation, facts).column_for(converter, index);
+            column.map(|column| typed(column, converter, index))
+        };
+
+        let key = match self.router.settings().message().key_source() {
+            KeySource::None => None,
+            KeySource::Field(_) => Some(typed(Column::text(), &converters.key, plan.key_column())),
+            KeySource::Column => Some(whole(&converters.key, plan.key_column())?),
+        };
+        let mut headers = Vec::new();
+        for header in plan.headers() {
+            let column = whole(&converters.header, header.column)?;
+            headers.push((header.name.as_str().into(), column));
+        }
+
+        Ok(RowFields {
+            key,
+            payload: typed(payload.column, &converters.value, plan.payload_column()),
+            payload_name: payload.name,
+            headers,
+            envelope: payload.envelope,
+        })
+    }
+
+    fn shortcut(
+        &self,
+        (relation, facts): (&Relation, &TableFacts),
+        plan: &Plan,
+        payload: PayloadColumn,
+        source_topic: String,
+    ) -> Result<Shortcut, TableProblem> {
+        let (context, headers) = (self.context_headers.iter(), plan.headers().iter());
+        let effects = (!self.chain.is_router_only()).then(|| Effects {
+            chain: Arc::clone(self.chain),
+            source_topic,
+            context_headers: context.map(|it| Arc::clone(&it.name)).collect(),
+            router_headers: headers.clone().map(|it| it.name.as_str().into()).collect(),
+            known: Default::default(),
+        });
+
+        Ok(Shortcut {
+            key: self.key_encoder(relation, facts, plan)?,
+            payload: self.payload_encoder(relation, plan, payload)?,
+            headers: headers
+                .map(|header| self.encoder(&self.converters.header, relation, header.column, facts))
+                .collect::<Result<_, _>>()?,
+            effects,
+        })
+    }
+
+    fn key_encoder(
         &self,
         relation: &Relation,
         facts: &TableFacts,
@@ -48,34 +159,25 @@ impl OutboxTableBuilder<'_> {
         })
     }
 
-    pub(super) fn key_with_schema(
-        &self,
-        relation: &Relation,
-        facts: &TableFacts,
-        plan: &Plan,
-    ) -> Result<Option<Box<(Converter, Column)>>, TableProblem> {
-        let converter = &self.converters.key;
-        let is_column = self.router.settings().message().key_source() == KeySource::Column;
-        if !(is_column && self.chain.has_metadata() && converter.has_schemas()) {
-            return Ok(None);
-        }
-
-        let column = self
-            .columns(relation, facts)
-            .column_for(converter, plan.key_column())?;
-        Ok(Some(Box::new((converter.clone(), column))))
-    }
-
-    pub(super) fn payload_encoder(
+    fn payload_encoder(
         &self,
         relation: &Relation,
         plan: &Plan,
-        column: Column,
-        name: Arc<str>,
-        envelope: Option<Envelope>,
+        PayloadColumn {
+            column,
+            name,
+            envelope,
+        }: PayloadColumn,
     ) -> Result<Payload, TableProblem> {
         let converter = &self.converters.value;
         let index = plan.payload_column();
+
+        // An envelope is a struct, which not every converter can write.
+        if envelope.is_some() {
+            let result = converter.check(&Schema::required(Kind::Struct([].into())));
+            result.map_err(|error| converter_problem(relation, index, error))?;
+        }
+
         let avro = self.avro.value.as_deref();
         let avro = avro.filter(|avro| envelope.is_some() || avro.accepts(column.schema()));
         let options = PayloadOptions {
@@ -83,7 +185,6 @@ impl OutboxTableBuilder<'_> {
             tombstone_on_empty: self.router.settings().tombstone_on_empty,
             expansion: self.expansion,
             envelope,
-            has_metadata: self.chain.has_metadata(),
         };
 
         let Some(avro) = avro else {

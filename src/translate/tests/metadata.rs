@@ -5,7 +5,7 @@ use crate::model::{
     AvroConverter, Framing, RegistryApi, RegistryOptions, SchemaMetadata, SchemaSelection,
     SubjectNaming, SubjectStrategy,
 };
-use crate::router::MetadataStep;
+use crate::router::SetSchemaMetadata;
 
 const WITH_SCHEMAS: Converter = Converter::Json {
     schemas: true,
@@ -20,16 +20,16 @@ fn renamed(is_expanded: bool, placement: &str) -> TranslatorConfig<'static> {
     config.router.placements = parse_placements(placement).unwrap();
     (config.converters.key, config.converters.value) = (WITH_SCHEMAS, WITH_SCHEMAS);
     config.expansion = is_expanded.then(Expansion::default);
-    let steps = [(true, "Id"), (false, "shop.Order")].map(|(is_key, name)| MetadataStep {
-        position: 0,
-        condition: None,
-        is_key,
-        metadata: SchemaMetadata {
+    for (is_key, name) in [(true, "Id"), (false, "shop.Order")] {
+        let metadata = SchemaMetadata {
             name: Some(name.into()),
             version: Some(2),
-        },
-    });
-    config.chain = Arc::new(Chain::default().with_metadata(steps.into()));
+        };
+        let transform = Transform::SetMetadata(SetSchemaMetadata::new(is_key, metadata));
+        Arc::make_mut(&mut config.chain)
+            .steps
+            .push(transform.into());
+    }
     config
 }
 

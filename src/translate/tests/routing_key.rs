@@ -80,8 +80,8 @@ fn debezium_routing_keys_survive_a_fixed_exchange_and_a_redirect() {
         (RoutingKey::Topic, "shop.paid"),
         (RoutingKey::RecordKey, "7"),
     ] {
-        let fixed = Chain::default().with_topic_map(TopicMap::to_one(name("fixed")));
-        for (chain, exchange) in [(Chain::default(), "shop.paid"), (fixed, "fixed")] {
+        let fixed = TransformChain::default().with_topic_map(TopicMap::to_one(name("fixed")));
+        for (chain, exchange) in [(TransformChain::default(), "shop.paid"), (fixed, "fixed")] {
             let mut config = config(["shop.{kind}", "id", "id", ""]);
             let mut message = config.router.message().clone();
             message.routing_key = Some(source.clone());

@@ -114,11 +114,10 @@ fn missing_column_is_only_a_warning() {
 fn drop_headers_and_the_tracing_predicate_apply() {
     let content = "traceparent=$\ntracestate=k=v";
     let mut config = traced("content", "");
-    let step = Step {
-        action: Action::DropHeaders(["tracestate".to_owned()].into()),
-        condition: None,
-    };
-    config.chain = Arc::new(Chain::new(Vec::new(), None, vec![step]));
+    let transform = Transform::DropHeaders(["tracestate".to_owned()].into());
+    Arc::make_mut(&mut config.chain)
+        .steps
+        .push(transform.into());
     assert_eq!(
         headers(&mut translator(config), content),
         "traceparent=$,id=7"

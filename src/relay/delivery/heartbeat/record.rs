@@ -5,27 +5,23 @@ use std::time::UNIX_EPOCH;
 
 use crate::clock;
 use crate::config::{self, Settings};
-use crate::convert::{self, Data, Piece, Schema};
-use crate::model::{Header, MessageProperty, Properties, RecordMetadata, TopicName};
+use crate::convert::{self, Piece};
+use crate::model::{Header, MessageProperty, Properties, TopicName};
 use crate::relay::delivery::schemas::request_schema;
 use crate::relay::error::{Failure, HeartbeatError};
-use crate::router::{
-    ChainError, HeaderSource, PreRouteOutcome, RouteError, RoutingKey, TransformRecord,
-};
-use crate::translate::TranslationFailure;
+use crate::router::{ChainError, ConnectRecord, Part, RouteError, RoutingKey, TransformChain};
 use crate::translate::avro::{AvroSerializers, Form};
-use crate::translate::write_part;
+use crate::translate::{EventProblem, Pipeline, RecordError, TranslationFailure};
 
 /// The parts of a heartbeat record other than its timestamp.
 pub(super) struct HeartbeatRecord {
     pub(super) topic: Arc<TopicName>,
     pub(super) partition: Option<i32>,
     pub(super) properties: Properties,
-    key: Data,
-    key_schema: Schema,
-    value_schema: Schema,
+    /// The record before the transforms.
+    record: ConnectRecord,
+    pipeline: Pipeline,
     headers: Vec<(String, Option<Vec<u8>>)>,
-    converters: convert::Options,
     avro: AvroSerializers,
 }
 
@@ -35,54 +31,39 @@ impl HeartbeatRecord {
         heartbeat: &config::Heartbeat,
         config: &Settings,
     ) -> Result<Option<Self>, HeartbeatError> {
-        let chain = &config.transforms;
-        let mut record = TransformRecord::bare(heartbeat.topic.as_str().to_owned());
-        let (mut metadata, mut routed_topic) = (RecordMetadata::default(), String::new());
-        let is_sent = match chain.apply_before_router(&mut record) {
-            Ok(PreRouteOutcome::Dropped) => Ok(false),
-            Ok(PreRouteOutcome::Router | PreRouteOutcome::PassedOver) => {
-                chain.metadata(&record).and_then(|result| {
-                    metadata = result;
-                    chain.apply_and_map(&mut record, &mut routed_topic)
-                })
-            }
-            Err(error) => Err(error),
-        };
-        match is_sent {
-            Ok(true) => {}
-            Ok(false) => return Ok(None),
-            Err(ChainError::Unknown(transform)) => {
+        let key = convert::heartbeat::key_of(&config.topic_prefix);
+        let key = Part::new(convert::heartbeat::key(), key);
+        let value = Part::new(convert::heartbeat::value(), convert::heartbeat::value_at(0));
+        let mut record = ConnectRecord::new(heartbeat.topic.as_str().into(), key, value);
+        record.partition = heartbeat.partition;
+
+        let mut pipeline =
+            Pipeline::new(TransformChain::clone(&config.transforms), &config.convert);
+        let sample = match pipeline.transform(record.clone()) {
+            Ok(Some(sample)) => sample,
+            Ok(None) => return Ok(None),
+            Err(failure) => {
+                let reason = explain_omission(failure)?;
                 tracing::warn!(
-                    "Heartbeats will not be sent to {}: they match the predicate of {transform}, which is not supported.",
+                    "Heartbeats will not be sent to {}: {reason}.",
                     heartbeat.topic
                 );
                 return Ok(None);
             }
-            Err(error) => return Err(RouteError::Transforms(error).into()),
-        }
-        let converters = &config.convert;
-        let mut headers = Vec::new();
-        for header in record.headers {
-            if let HeaderSource::Literal(literal) = header.source {
-                let (schema, data) = convert::literal(literal);
-                let value = converters.header.bytes(&schema, &data)?;
-                headers.push((header.name.to_owned(), value));
-            }
-        }
+        };
+
         let routing_key = match &config.router.message().routing_key {
             Some(RoutingKey::Constant(key)) => Some(key.as_bytes()),
-            Some(RoutingKey::Topic) => Some(routed_topic.as_bytes()),
+            Some(RoutingKey::Topic) => Some(sample.unmapped_topic.as_bytes()),
             Some(RoutingKey::Computed | RoutingKey::RecordKey) | None => None,
         };
         Ok(Some(Self {
-            topic: Arc::new(chain.destination(record.topic)?),
+            topic: sample.destination,
             partition: heartbeat.partition,
             properties: Properties::only(MessageProperty::RoutingKey, routing_key),
-            key: convert::heartbeat::key_of(&config.topic_prefix),
-            key_schema: convert::heartbeat::key().with_metadata(metadata.key.as_ref()),
-            value_schema: convert::heartbeat::value().with_metadata(metadata.value.as_ref()),
-            headers,
-            converters: converters.clone(),
+            record,
+            pipeline,
+            headers: Vec::new(),
             avro: AvroSerializers::new(&config.avro),
         }))
     }
@@ -107,9 +88,7 @@ impl HeartbeatRecord {
                         Err(error) => break error.to_string(),
                     }
                 }
-                Err(TranslationFailure::Schema(rejection)) => break rejection.to_string(),
-                Err(TranslationFailure::Record(error)) => break error.to_string(),
-                Err(other) => break format!("{other:?}"),
+                Err(failure) => break describe(failure),
             }
         };
         Err(Failure::NotYet(format!(
@@ -120,18 +99,43 @@ impl HeartbeatRecord {
     fn try_serialize(&mut self) -> Result<[Option<Vec<u8>>; 2], TranslationFailure> {
         let now = clock::wall_time().duration_since(UNIX_EPOCH);
         let millis = now.unwrap_or_default().as_millis();
-        let time = convert::heartbeat::value_at(i64::try_from(millis).unwrap_or_default());
+        let mut record = self.record.clone();
+        record.value.data = convert::heartbeat::value_at(i64::try_from(millis).unwrap_or_default());
+        let dropped = || TranslationFailure::Transform("a transform has dropped it".to_owned());
+        let record = self.pipeline.transform(record)?.ok_or_else(dropped)?;
+
         let (avro, mut arena) = (&mut self.avro, Vec::new());
         avro.clear();
-        let converter = (&self.converters.key, avro.key.as_deref_mut());
-        let mut key = write_part(converter, (&self.key_schema, &self.key), &mut arena)?;
-        let converter = (&self.converters.value, avro.value.as_deref_mut());
-        let mut value = write_part(converter, (&self.value_schema, &time), &mut arena)?;
-        avro.finish(
-            (&self.topic, Form::Wire),
-            [&mut key, &mut value],
-            &mut arena,
-        )?;
-        Ok([key, value].map(|piece: Piece<'_>| piece.bytes(&arena).map(<[u8]>::to_vec)))
+        let mut encoded = self.pipeline.convert(record, avro, &mut arena)?;
+        let parts = [&mut encoded.key, &mut encoded.value];
+        avro.finish((&self.topic, Form::Wire), parts, &mut arena)?;
+
+        let bytes = |piece: &Piece<'_>| piece.bytes(&arena).map(<[u8]>::to_vec);
+        let headers = encoded.headers.iter();
+        self.headers =
+            Vec::from_iter(headers.map(|(name, value)| ((*name).to_owned(), bytes(value))));
+        Ok([bytes(&encoded.key), bytes(&encoded.value)])
+    }
+}
+
+/// Returns why the transforms cannot handle heartbeats. Only an unusable topic is an error.
+fn explain_omission(failure: TranslationFailure) -> Result<String, RouteError> {
+    let TranslationFailure::Record(RecordError::Event(EventProblem::Route(error))) = failure else {
+        return Ok(describe(failure));
+    };
+    match error {
+        RouteError::Transforms(ChainError::Unknown(transform)) => Ok(format!(
+            "they match the predicate of {transform}, which is not supported"
+        )),
+        error => Err(error),
+    }
+}
+
+fn describe(failure: TranslationFailure) -> String {
+    match failure {
+        TranslationFailure::Schema(rejection) => rejection.to_string(),
+        TranslationFailure::Record(error) => error.to_string(),
+        TranslationFailure::Transform(message) => message,
+        other => format!("{other:?}"),
     }
 }

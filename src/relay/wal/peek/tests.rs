@@ -23,6 +23,7 @@ use crate::model::{
 };
 use crate::relay::event::translation;
 use crate::relay::wal::relations::{Catalog, UnappliedRelations};
+use crate::router::ValueKind;
 use crate::source::postgres::pgoutput::Timestamp;
 use crate::source::postgres::walmsg::XLogData;
 use crate::source::postgres::{KnownOutboxes, SourceError, TableHistories};
@@ -149,6 +150,44 @@ async fn difference(
     Some(format!("=== {}\n{diff}", case.name))
 }
 
+/// Compares a case on the router's shortcut, and again through the whole chain. A transform of values
+/// rules the shortcut out, even if its predicate then matches no event.
+async fn differences_on_both_paths(
+    case: &StoredCase,
+    mut recording: Value,
+    expected: &Expected,
+) -> Vec<String> {
+    const PACKAGE: &str = "org.apache.kafka.connect.transforms";
+    let on_shortcut = difference(case, &load_config(&recording), expected).await;
+
+    let connector = &mut recording["connector"];
+    for list in ["transforms", "predicates"] {
+        connector[list] = format!("{},never", connector[list].as_str().unwrap_or_default()).into();
+    }
+    connector["transforms.never.type"] = format!("{PACKAGE}.HoistField$Value").into();
+    connector["transforms.never.field"] = "never".into();
+    connector["transforms.never.predicate"] = "never".into();
+    connector["predicates.never.type"] = format!("{PACKAGE}.predicates.TopicNameMatches").into();
+    connector["predicates.never.pattern"] = "never".into();
+
+    let config = load_config(&recording);
+    if let Ok(config) = &config {
+        let insert = config
+            .transforms
+            .predict_any("", ValueKind::Change)
+            .unwrap();
+        assert!(
+            insert.outline.needs_content || !insert.is_routed,
+            "{}",
+            case.name
+        );
+    }
+    let in_chain = difference(case, &config, expected).await;
+
+    let in_chain = in_chain.map(|diff| format!("{diff}\n(without the shortcut)"));
+    on_shortcut.into_iter().chain(in_chain).collect()
+}
+
 /// Describes the error of a failed case, unless it has the reason that `failures.json` requires.
 fn wrong_reason(case: &StoredCase, actual: &Actual) -> Option<String> {
     if actual.outcome == Outcome::Ok {
@@ -186,7 +225,7 @@ async fn stored_streams_give_the_records_of_debezium() {
             Some(difference) => difference.expected(),
             None => Expected::from_recording(&recording),
         };
-        diffs.extend(difference(&case, &load_config(&recording), &expected).await);
+        diffs.extend(differences_on_both_paths(&case, recording, &expected).await);
     }
     assert!(diffs.is_empty(), "{}", diffs.join("\n"));
 }

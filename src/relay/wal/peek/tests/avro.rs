@@ -66,7 +66,7 @@ async fn stored_streams_give_the_records_of_apicurio() {
                 .into();
         }
         let expected = Expected::from_recording(&recording);
-        diffs.extend(difference(&case, &load_config(&recording), &expected).await);
+        diffs.extend(differences_on_both_paths(&case, recording, &expected).await);
     }
     assert!(diffs.is_empty(), "{}", diffs.join("\n"));
 }
