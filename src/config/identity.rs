@@ -15,7 +15,12 @@ impl Settings {
 
     /// Like [`Self::destination_signature`], with another name for the brokers.
     pub(crate) fn destination_signature_in(&self, brokers: &str) -> String {
-        let (router, transforms) = (self.router.signature(), self.transforms.signature());
+        let router = if self.transforms.has_router() {
+            self.router.signature()
+        } else {
+            self.topic_prefix.clone()
+        };
+        let transforms = self.transforms.signature();
         format!("{brokers}\n{router}\n{transforms}")
     }
 

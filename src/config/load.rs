@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::environment::Environment;
 use super::memory::MemorySettings;
+use super::raw::worker_settings::warn_if_missing;
 use super::raw::{RawConfig, load_raw};
 use super::reader::ConfigReader;
 use super::report::{ConfigErrors, ConfigFinding, ConfigReport};
@@ -85,6 +86,7 @@ pub(super) fn resolve_raw(
     report: &mut ConfigReport,
 ) -> (Transforms, Option<Connector>) {
     let transforms = Transforms::read(&mut ConfigReader::new(raw, report));
+    warn_if_missing(raw, transforms.sends_changes(), report);
     report.set_spelling(&raw.spelling(transforms.router_alias()));
     let config = resolve::resolve(raw, &transforms, connector, worker, report);
     (transforms, config)

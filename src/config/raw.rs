@@ -10,7 +10,7 @@ pub(super) mod old_names;
 pub(super) mod overrides;
 mod references;
 mod spelling;
-mod worker_settings;
+pub(super) mod worker_settings;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map;

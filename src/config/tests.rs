@@ -35,6 +35,7 @@ mod sources;
 mod spelling;
 mod sqlserver;
 mod tracing;
+mod unrouted;
 pub(super) mod upstream;
 mod workers;
 mod yaml;

@@ -48,3 +48,4 @@ mod takeover;
 pub mod tenants;
 mod timeouts;
 mod unsent;
+mod wanted_operations;

@@ -2,9 +2,7 @@
 
 use std::path::Path;
 
-use super::{
-    RawConfig, admission, credentials, effect, old_names, overrides, references, worker_settings,
-};
+use super::{RawConfig, admission, credentials, effect, old_names, overrides, references};
 use crate::config::dialect::KeyConvention;
 use crate::config::entry::Entries;
 use crate::config::environment::Environment;
@@ -53,7 +51,6 @@ pub(in crate::config) fn load_raw(
     input.add_variables(&override_entries, environment, report);
     let mut raw = layer(connector, input, override_entries, environment, report);
     raw.written = written;
-    worker_settings::warn_if_missing(&raw, report);
     Some(raw)
 }
 
@@ -125,7 +122,6 @@ impl WorkerLayers {
         let raw = layer(&argument, input, overrides, environment, report);
         admission::check_values(&raw, report);
         credentials::check(&raw, report);
-        worker_settings::warn_if_missing(&raw, report);
         report.problems().is_empty().then_some(raw)
     }
 }

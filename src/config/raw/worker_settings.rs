@@ -10,7 +10,11 @@ use crate::config::report::ConfigReport;
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 
 /// Warns if neither the connector nor a worker specifies the converters or the brokers.
-pub(super) fn warn_if_missing(raw: &RawConfig, report: &mut ConfigReport) {
+pub(in crate::config) fn warn_if_missing(
+    raw: &RawConfig,
+    sends_changes: bool,
+    report: &mut ConfigReport,
+) {
     if raw.dialect() != KeyConvention::Connect {
         return;
     }
@@ -33,10 +37,13 @@ pub(super) fn warn_if_missing(raw: &RawConfig, report: &mut ConfigReport) {
         (false, false) => ("", "", ""),
     };
     if !key.is_empty() {
-        let message = format!(
-            "no converter is specified {worker}: \
-             {record_parts} will be sent as plain text, without the quotes or schemas that JsonConverter adds"
-        );
+        let format = if sends_changes {
+            "with JsonConverter, as in Debezium's image"
+        } else {
+            "as plain text, without the quotes or schemas that JsonConverter adds"
+        };
+        let message =
+            format!("no converter is specified {worker}: {record_parts} will be sent {format}");
         let remedy = format!("set {missing_keys} here, or pass the worker file with --worker FILE");
         report.warning(raw.connector(), key, message, remedy);
     }

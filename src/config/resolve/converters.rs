@@ -40,17 +40,6 @@ pub(super) fn options(
 
     // A change event is a structure, which cannot be sent unchanged.
     let default = sends_changes.then_some(JSON_CONVERTER);
-    for key in ["key.converter", "value.converter"] {
-        if sends_changes && !reader.is_set(key) {
-            let message =
-                "this option is not set, so JsonConverter is used, as in Debezium's image";
-            let fix = format!(
-                "pass the Connect worker's file with --worker, or set {key}={JSON_CONVERTER}"
-            );
-            reader.warning(key, message, fix);
-        }
-    }
-
     let key = converter(reader, (Role::Key, "key.converter"), default, non_bytes);
     let value = converter(reader, (Role::Value, "value.converter"), default, non_bytes);
     let header = (Role::Header, "header.converter");

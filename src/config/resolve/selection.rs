@@ -26,7 +26,7 @@ impl TransformContext {
 
     /// Implements [`UnroutedTables::operations`].
     fn operations(&self, table: &TableName, options: &ChangeOptions) -> Result<Operations, String> {
-        let topic = self.source_topic(table);
+        let topic = SourceTopics::sanitise(&self.source_topic(table));
         if let Some(alias) = self.chain.unknown_transform(&topic, None) {
             return Err(format!("transforms.{alias}.type"));
         }

@@ -4,6 +4,7 @@ use super::ConfigReader;
 use super::changes::{is_skipped, unwrap_prefixes};
 use crate::config::debezium_version;
 use crate::config::options::{self, Status};
+use crate::config::raw::effect::is_unused_avro_option;
 use crate::config::transforms::Transforms;
 use crate::model::{DebeziumVersion, SourceKind};
 use crate::router::TraceOptions;
@@ -41,6 +42,7 @@ fn check_option_table(reader: &mut ConfigReader<'_>) {
     for (key, entry) in reader.raw().iter() {
         if let Some(row) = options::find(key, entry.origin().layer(), None)
             && let Some(Status::OnlyDefault(reason)) = row.status_without_router
+            && !is_unused_avro_option(reader.raw(), key)
             && reader.is_set(key)
             && !row.is_default(entry.text())
         {

@@ -6,7 +6,7 @@ use std::fmt::Display;
 use crate::config::PostgresSettings;
 use crate::driver::Output;
 use crate::model::finding::{Finding, FindingSubject, Severity};
-use crate::model::{Cause, TopicName, advice};
+use crate::model::{Cause, SourceTopics, TopicName, advice};
 use crate::relay::cleanup::check_cleanup;
 use crate::relay::findings::{SlotUse, TopicSample};
 use crate::relay::wal::findings::conversion::check_unfinished_conversion;
@@ -131,19 +131,25 @@ pub(super) async fn check_database(
 /// Returns the topics of the tables without the event router, unless they depend on the row.
 fn table_topics(stream: &StreamFacts, config: &PostgresSettings) -> Vec<TopicName> {
     let tables = &config.source.tables;
-    let chain = &config.transforms;
+    let naming = config.router.message().naming;
 
-    let names = stream.tables.iter().map(|outbox| &outbox.table.name);
+    // Unless they are published under their root, partitions can have topics of their own.
+    let names = stream.tables.iter().flat_map(|outbox| {
+        let publication = stream.publication.as_ref();
+        let entries = publication.and_then(|publication| publication.published_as(outbox));
+        let mut names = Vec::from_iter(entries.into_iter().flatten().map(|entry| &entry.name));
+        names.retain(|name| tables.includes(name) == Ok(true));
+        if names.is_empty() {
+            names.push(&outbox.table.name);
+        }
+        names
+    });
+
     let topics = names
         .filter(|name| tables.is_unrouted(name))
         .filter_map(|name| {
-            let topic = chain.source_topic(tables.source_topics(), &config.topic_prefix, name);
-            config
-                .router
-                .message()
-                .naming
-                .topic(chain.final_topic(&topic)?)
-                .ok()
+            let topic = SourceTopics::sanitise(&format!("{}.{name}", config.topic_prefix));
+            naming.topic(config.transforms.final_topic(&topic)?).ok()
         });
     Vec::from_iter(BTreeSet::from_iter(topics))
 }

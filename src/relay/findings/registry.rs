@@ -17,11 +17,17 @@ const MAX_TOPICS: usize = 20;
 pub(crate) async fn check_registries(
     config: &Settings,
     routed_topics: &[TopicName],
+    table_topics: &[TopicName],
 ) -> Vec<Finding> {
     let destination = |topic: &TopicName| config.transforms.after_router(topic.as_str());
     let checks = config.avro.iter().map(|converter| {
         let converter = Arc::clone(converter);
         let topics = routed_topics.iter().filter_map(destination);
+        // Beside a router, a selected schema is judged by its events alone.
+        let of_tables = table_topics
+            .iter()
+            .filter(|_| !config.transforms.has_router());
+        let topics = topics.chain(of_tables.cloned());
         let topics: Vec<TopicName> = topics.take(MAX_TOPICS).collect();
         let form = EventForm::of(config);
         tokio::task::spawn_blocking(move || {

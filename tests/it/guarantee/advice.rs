@@ -80,6 +80,14 @@ impl Step {
     }
 }
 
+/// Returns the lines that a report has below a finding.
+pub fn fix_below(report: &str, finding: &str) -> String {
+    let lines = report.lines().skip_while(|line| !line.contains(finding));
+    let fix = Vec::from_iter(lines.skip(1).map_while(|line| line.strip_prefix("    ")));
+    assert!(!fix.is_empty(), "nothing is below '{finding}' in {report}");
+    fix.join("\n")
+}
+
 impl Deployment {
     /// Performs the steps. Before, between and after them, the application writes one event whose row
     /// it keeps and one whose row it deletes at once. No step may take a right from it.

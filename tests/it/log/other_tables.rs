@@ -106,10 +106,12 @@ async fn captured_non_outbox_tables_are_rejected_unless_ignored() {
     OUTBOX_PREDICATE
         .iter()
         .for_each(|(key, value)| setup.set(key, value));
+    setup.set("provide.transaction.metadata", "true");
     check(
         &setup,
         &[
             "every change to table public.orders unmodified",
+            "this value of provide.transaction.metadata",
             r#""outboxd.tables.ignored": "public[.]orders""#,
         ],
     );

@@ -38,7 +38,7 @@ pub(in crate::config::options) const COMMON_ROWS: &[OptionRow] = &[
     row(".generalized.sum.type.support", "false", UNUSED_TYPES, "Avro: whether unions and enums have a representation that other formats share."),
     row(".allow.optional.map.keys", "false", UNUSED_TYPES, "Avro: whether a map may have optional string keys."),
     row(".flatten.singleton.unions", "true", UNUSED_TYPES, "Avro: whether a union with one member is replaced with that member."),
-    row(".ignore.default.for.nullables", "false", NoEffect("the event router has already replaced NULL with the column's default"), "Avro: whether null is kept in a field that has a default."),
+    row(".ignore.default.for.nullables", "false", NoEffect("the event router has already replaced NULL with the column's default"), "Avro: whether null is kept in a field that has a default.").without_router(OnlyDefault("NULL is sent as the column's default")),
     row(".schemas.cache.config", "1000", CACHE_SIZE, "Avro: number of converted schemas to cache."),
 ];
 

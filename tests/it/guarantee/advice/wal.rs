@@ -5,7 +5,7 @@ mod lost_slot;
 mod runbooks;
 mod unread_slot;
 
-use super::Step;
+use super::{Step, fix_below};
 use crate::guarantee::deployment::{Deployment, OUTBOX, Rows};
 use crate::guarantee::source::{Publication, Wal};
 use crate::support::missing_events::run_as_printed;
@@ -26,14 +26,6 @@ async fn deployment_after(sql: &str) -> Deployment {
 async fn administer(deployment: &Deployment, sql: &str) {
     let sql = sql.replace("$N", deployment.source.name());
     deployment.source.execute(&sql).await;
-}
-
-/// Returns the lines that a report has below a finding.
-fn fix_below(report: &str, finding: &str) -> String {
-    let lines = report.lines().skip_while(|line| !line.contains(finding));
-    let fix = Vec::from_iter(lines.skip(1).map_while(|line| line.strip_prefix("    ")));
-    assert!(!fix.is_empty(), "nothing is below '{finding}' in {report}");
-    fix.join("\n")
 }
 
 /// Returns the `setup` command of a message, with the administrator filled in.

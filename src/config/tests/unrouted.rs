@@ -1,0 +1,249 @@
+//! Tests for connectors without the event router.
+
+use super::sources::{connector, explain_property};
+use super::*;
+use crate::config::options::{Effect, OptionRow, ROWS};
+use crate::model::{DebeziumVersion, Operations, SourceKind, TableKind};
+
+const VERSION: &str = DebeziumVersion::OPTION;
+const NO_ROUTER: [(&str, &str); 2] = [("transforms", ""), ("transforms.outbox.type", "")];
+const UNWRAP: [(&str, &str); 2] = [
+    ("transforms", "flat"),
+    (
+        "transforms.flat.type",
+        "io.debezium.transforms.ExtractNewRecordState",
+    ),
+];
+
+/// The beginnings of the ignored options that change no record of a table, whatever the transforms.
+const UNRELATED: &str = "connector.plugin. tasks. predicates. config.action. transaction.boundary
+    debezium. application. quarkus. errors. record.processing. task.management. schema.history.
+    database. connection. query.fetch. driver. slot. xmin. lsn. flush. offset. internal.
+    table.ignore.builtin snapshot.isolation. snapshot.locking. snapshot.* incremental. read.only
+    legacy.snapshot. streaming.delay. include.schema.changes schema.refresh. memory. queue.
+    max.batch. poll. retriable. custom. event. executor. statistics. guardrail. signal.
+    notification. openlineage. consumer. admin.";
+
+/// The options that are refused wherever a converter writes schemas.
+const SCHEMA_OPTIONS: [&str; 3] = [
+    "column.propagate.source.type",
+    "datatype.propagate.source.type",
+    "include.schema.comments",
+];
+
+fn envelope(changes: &[(&str, &str)]) -> ConfigFixture {
+    ConfigFixture::minimal(&[&NO_ROUTER[..], changes].concat())
+}
+
+fn flat(changes: &[(&str, &str)]) -> ConfigFixture {
+    envelope(&[&UNWRAP[..], changes].concat())
+}
+
+fn table(name: &str) -> TableName {
+    TableName {
+        schema: "public".to_owned(),
+        name: name.to_owned(),
+    }
+}
+
+#[track_caller]
+fn assert_refused(fixture: &ConfigFixture, key: &str) -> String {
+    let problems = fixture.problems();
+    let is_named = problems.len() == 1 && problems[0].contains(&format!(" {key}: "));
+    assert!(is_named, "{key}: {problems:#?}");
+    problems[0].clone()
+}
+
+#[test]
+fn every_ignored_option_is_judged_without_the_router() {
+    let is_unjudged = |row: &&OptionRow| {
+        let Effect::Status(
+            Status::NoEffect(reason)
+            | Status::Better(reason)
+            | Status::Overruled(reason)
+            | Status::Instead(reason, _),
+        ) = row.effect(SourceKind::PostgresLog)
+        else {
+            return false;
+        };
+        let is_unrelated = match row.section {
+            Section::Connector => UNRELATED
+                .split_whitespace()
+                .any(|start| row.key.starts_with(start)),
+            Section::Router => true,
+            _ => !reason.contains("router"),
+        };
+        !is_unrelated && row.status_without_router.is_none() && !SCHEMA_OPTIONS.contains(&row.key)
+    };
+
+    let unjudged = ROWS.iter().filter(is_unjudged).map(|row| row.key);
+    assert_eq!(Vec::from_iter(unjudged), [""; 0]);
+}
+
+#[test]
+fn hidden_options_take_effect_or_are_refused_by_name() {
+    let describe = |fixture: &ConfigFixture| {
+        let config = fixture.config_ignoring_warnings();
+        let rules = config.source.tables.unrouted().unwrap();
+        format!("{:?} {}", config.changes, rules.publishes_via_root)
+    };
+
+    for row in ROWS {
+        let Some(status) = row.status_without_router else {
+            continue;
+        };
+        let value = match (row.key, row.default) {
+            ("message.key.columns", _) => "public.outbox:claim",
+            (_, "true") => "false",
+            (_, "false") => "true",
+            _ => "other",
+        };
+        let (key, version) = match row.key {
+            "toasted.value.placeholder" | "sanitize.field.names" => (row.key.to_owned(), "1.9"),
+            key if key.starts_with('.') => (format!("value.converter{key}"), "3.6"),
+            key => (key.to_owned(), "3.6"),
+        };
+        let base = [
+            (VERSION, version),
+            ("value.converter", "io.confluent.connect.avro.AvroConverter"),
+            ("value.converter.schema.registry.url", "http://registry"),
+        ];
+        let base = &base[..if row.key.starts_with('.') { 3 } else { 1 }];
+        let changes = [base, &[(key.as_str(), value)]].concat();
+
+        ConfigFixture::minimal(&changes).load().expect(&key);
+        let fixture = envelope(&changes);
+        match status {
+            Status::Honoured => {
+                assert_ne!(describe(&fixture), describe(&envelope(base)), "{key}");
+                assert_eq!(
+                    explain_property(&fixture, &key).status,
+                    PropertyStatus::Honoured
+                );
+            }
+            Status::OnlyDefault(_) => drop(assert_refused(&fixture, &key)),
+            _ => drop(fixture.config()),
+        }
+    }
+
+    for (key, value) in SCHEMA_OPTIONS.map(|key| (key, "true")).into_iter().chain([
+        ("table.include.list", ""),
+        ("message.key.columns", "claim"),
+        ("message.prefix.include.list", "outbox"),
+        ("unavailable.value.placeholder", "hex:00"),
+        ("outboxd.tracing.context", "trace"),
+        (VERSION, "2"),
+    ]) {
+        assert_refused(&envelope(&[(key, value)]), key);
+    }
+}
+
+#[test]
+fn other_sources_are_refused_with_the_reason() {
+    for source in [SourceKind::MySqlBinlog, SourceKind::SqlServerCdc] {
+        for changes in [NO_ROUTER.to_vec(), [NO_ROUTER, UNWRAP].concat()] {
+            let problem = assert_refused(&connector(source, &changes), "transforms");
+            assert!(problem.contains("only from PostgreSQL's WAL"), "{problem}");
+        }
+    }
+}
+
+#[test]
+fn truncates_are_refused_where_debezium_sends_them() {
+    const KEY: &str = "skipped.operations";
+    for (value, corrected) in [("none", "t"), ("u, d", "u,d,t")] {
+        let problem = assert_refused(&envelope(&[(KEY, value)]), KEY);
+        assert!(problem.ends_with(&format!("\"{corrected}\"")), "{problem}");
+
+        envelope(&[(KEY, corrected)]).load().unwrap();
+        envelope(&[(KEY, value), (VERSION, "1.9")]).load().unwrap();
+        flat(&[(KEY, value)]).load().unwrap();
+    }
+}
+
+#[test]
+fn version_is_asked_for_only_where_it_matters() {
+    assert!(envelope(&[]).warnings()[0].contains(VERSION));
+    assert!(flat(&[]).warnings()[0].contains("drops deletes"));
+    assert!(
+        ConfigFixture::minimal(&[])
+            .config()
+            .context_headers
+            .is_some()
+    );
+
+    assert!(
+        envelope(&[(VERSION, "3.2")])
+            .config()
+            .context_headers
+            .is_some()
+    );
+    assert!(
+        envelope(&[(VERSION, "2.7.3.Final")])
+            .config()
+            .context_headers
+            .is_none()
+    );
+
+    let old_names = [("topic.prefix", ""), ("database.server.name", "claims")];
+    let version = |fixture: ConfigFixture| fixture.config_ignoring_warnings().changes.version;
+    assert_eq!(version(envelope(&old_names)), DebeziumVersion::OLDEST);
+    assert_eq!(
+        version(ConfigFixture::minimal(&old_names)),
+        DebeziumVersion::LATEST
+    );
+}
+
+#[test]
+fn cleanup_is_refused_if_its_deletes_would_be_sent() {
+    const CLEANUP: (&str, &str) = ("outboxd.cleanup.after", "2 days");
+    let keeps_tombstones = ("transforms.flat.drop.tombstones", "false");
+    for fixture in [
+        envelope(&[CLEANUP]),
+        envelope(&[CLEANUP, ("table.include.list", "public.o.*")]),
+        flat(&[CLEANUP]),
+        flat(&[CLEANUP, (VERSION, "2.7"), keeps_tombstones]),
+    ] {
+        assert!(assert_refused(&fixture, CLEANUP.0).contains("\"d,t\""));
+    }
+
+    for fixture in [
+        envelope(&[CLEANUP, ("skipped.operations", "d,t")]),
+        flat(&[CLEANUP, (VERSION, "2.7")]),
+    ] {
+        let config = fixture.config_ignoring_warnings();
+        assert!(config.source.tables.allows_cleanup(&table("outbox")));
+    }
+}
+
+#[test]
+fn table_beside_a_router_is_refused_alone_and_never_cleaned() {
+    let tables_with = |skipped| {
+        let fixture = ConfigFixture::minimal(&[
+            ("table.include.list", "public.outbox,public.orders"),
+            ("predicates", "outbox"),
+            (
+                "predicates.outbox.type",
+                "org.apache.kafka.connect.transforms.predicates.TopicNameMatches",
+            ),
+            ("predicates.outbox.pattern", ".*outbox"),
+            ("transforms.outbox.predicate", "outbox"),
+            ("skipped.operations", skipped),
+        ]);
+        fixture.config_ignoring_warnings().source.tables.clone()
+    };
+    let outbox = table("outbox");
+    let orders = table("orders");
+
+    let tables = tables_with("d,t");
+    assert_eq!(tables.wanted_operations(&outbox), Operations::INSERTS);
+    assert!(tables.wanted_operations(&orders).updates);
+    assert!(tables.allows_cleanup(&outbox) && !tables.allows_cleanup(&orders));
+
+    let tables = tables_with("none");
+    assert_eq!(tables.kind_by_name(&orders), Ok(TableKind::SentAsItIs));
+    assert_eq!(
+        tables.unsupported_option(&orders).unwrap(),
+        "skipped.operations"
+    );
+}

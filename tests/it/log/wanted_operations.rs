@@ -1,0 +1,199 @@
+//! Without the event router, a publication gets the wanted operations, unless that would make one of
+//! the application's statements fail.
+
+use serde_json::Value;
+
+use crate::guarantee::advice::fix_below;
+use crate::support::database::{TestDatabase, execute};
+use crate::support::outboxd::Setup;
+use crate::support::services::{Services, postgres_version};
+use crate::support::topic;
+
+const TABLE: &str = "CREATE TABLE events (id int PRIMARY KEY, body text)";
+const PARTITIONED: &str = "
+    CREATE TABLE events (id int PRIMARY KEY, body text) PARTITION BY RANGE (id);
+    CREATE TABLE events_1 PARTITION OF events DEFAULT";
+const WRITES: &str =
+    "INSERT INTO events VALUES (1, 'a'); UPDATE events SET body = 'b'; DELETE FROM events";
+
+/// Returns a database in which the application has run `sql`, and a connector with Debezium's defaults.
+async fn prepare(sql: &str) -> (TestDatabase, Setup) {
+    let database = TestDatabase::empty(Services::shared()).await;
+    database.create_application_role().await;
+    run_as_application(&database, sql).await;
+
+    let mut setup = Setup::minimal(&database);
+    setup.connector.remove("publication.autocreate.mode");
+    setup.set("topic.prefix", &database.name);
+    setup.set("table.include.list", "public.events");
+    for key in ["key.converter", "value.converter"] {
+        setup.set(key, "org.apache.kafka.connect.json.JsonConverter");
+    }
+    (database, setup)
+}
+
+async fn run_as_application(database: &TestDatabase, sql: &str) {
+    let session = database.open_application_session().await;
+    execute(&session, &sql.replace("$N", &database.name)).await;
+}
+
+/// Waits for a table's records, and compares their operations. A tombstone is `-`.
+fn assert_operations(database: &TestDatabase, table: &str, expected: &str) {
+    let name = format!("{}.public.{table}", database.name);
+    let records = topic::read_until(&database.services.kafka, &name, |all| {
+        all.len() >= expected.len()
+    });
+
+    let operations = records.iter().map(|record| match &record.value {
+        None => "-".to_owned(),
+        Some(value) => {
+            let value: Value = serde_json::from_slice(value).unwrap();
+            value["payload"]["op"].as_str().unwrap().to_owned()
+        }
+    });
+    assert_eq!(String::from_iter(operations), expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn awaited_table_is_published_alone_with_every_operation() {
+    let (database, mut setup) = prepare("CREATE TABLE keyless AS SELECT 1 AS n").await;
+    setup.set("publication.autocreate.mode", "all_tables");
+    setup.set("snapshot.mode", "no_data");
+
+    let mut outboxd = setup.spawn();
+    outboxd.wait_for_cause("table_awaited").await;
+    run_as_application(
+        &database,
+        &format!("{TABLE}; INSERT INTO events VALUES (1)"),
+    )
+    .await;
+    assert_operations(&database, "events", "r");
+
+    let writes = "UPDATE events SET body = 'b'; DELETE FROM events; DELETE FROM keyless";
+    run_as_application(&database, writes).await;
+    assert_operations(&database, "events", "rud-");
+    assert_eq!(outboxd.stop().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn publication_waits_for_the_identity_of_every_partition() {
+    let sql = format!("{PARTITIONED}; ALTER TABLE events_1 REPLICA IDENTITY NOTHING");
+    let (database, mut setup) = prepare(&sql).await;
+    setup.set("table.include.list", "public.events.*");
+
+    assert_eq!(setup.run_until_exit().0, 3);
+    setup.run_command("setup", &["--apply"]).assert_exit(3, &[]);
+    run_as_application(&database, WRITES).await;
+
+    let check = setup.run_command("check", &[]);
+    check.assert_exit(3, &["without a fitting replica identity for public.events"]);
+    database
+        .execute(&fix_below(&check.stdout, "fitting replica identity"))
+        .await;
+
+    setup.use_role_from_setup(&database, &database.name, "relay-password");
+    let mut outboxd = setup.start().await;
+    run_as_application(&database, WRITES).await;
+    assert_operations(&database, "events_1", "cud-");
+    assert_eq!(outboxd.stop().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn omitted_operations_are_reported_until_they_are_published() {
+    const FINDING: &str = "does not publish deletes";
+    let (database, setup) = prepare(TABLE).await;
+    let mut outboxd = setup.start().await;
+    run_as_application(&database, WRITES).await;
+
+    let name = &database.name;
+    let narrowing = format!("ALTER PUBLICATION {name} SET (publish = 'insert, update')");
+    database.execute(&narrowing).await;
+    outboxd.wait_for_problem("table_at_risk", FINDING).await;
+    run_as_application(&database, WRITES).await;
+    assert_operations(&database, "events", "cud-cu");
+
+    let status = setup.run_command("status", &[]);
+    assert!(status.stdout.contains(FINDING), "{status}");
+    let check = setup.run_command("check", &[]);
+    database.execute(&fix_below(&check.stdout, FINDING)).await;
+
+    run_as_application(&database, WRITES).await;
+    assert_operations(&database, "events", "cud-cucud-");
+    assert_eq!(outboxd.stop().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn publication_is_not_widened_where_a_statement_could_fail() {
+    const COVERING_KEY: &str =
+        "CREATE TABLE events (id int, body text, PRIMARY KEY (id) INCLUDE (body))";
+    let full_partition = format!("{PARTITIONED}; ALTER TABLE events_1 REPLICA IDENTITY FULL");
+    let (database, mut setup) = prepare("").await;
+    setup.set("outboxd.sink.type", "null");
+
+    for (version, table, members, obstacle) in [
+        (14, TABLE, "ALL TABLES", "other tables"),
+        (
+            14,
+            "CREATE TABLE events (id int)",
+            "TABLE events",
+            "a primary key",
+        ),
+        (15, TABLE, "TABLES IN SCHEMA public", "other tables"),
+        (
+            15,
+            COVERING_KEY,
+            "TABLE events WHERE (body <> '')",
+            "row filter",
+        ),
+        (
+            15,
+            full_partition.as_str(),
+            "TABLE events (id)",
+            "column list",
+        ),
+    ] {
+        if postgres_version() < version {
+            continue;
+        }
+        let name = &database.name;
+        let sql = format!(
+            "DROP PUBLICATION IF EXISTS {name}; DROP TABLE IF EXISTS events; {table};
+             CREATE PUBLICATION {name} FOR {members} WITH (publish = 'insert', publish_via_partition_root)"
+        );
+        database.execute(&sql).await;
+
+        let check = setup.run_command("check", &[]);
+        let fix = fix_below(&check.stdout, "does not publish updates and deletes");
+        assert!(fix.contains(obstacle), "{members}: {check}");
+        assert!(!check.stdout.contains("publish = "), "{members}: {check}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn publication_of_all_tables_is_replaced_as_advised() {
+    let (database, mut setup) = prepare(TABLE).await;
+    setup.set("publication.autocreate.mode", "all_tables");
+    setup.set("skipped.operations", "u,d,t");
+    let mut outboxd = setup.start().await;
+
+    let new_name = [
+        "--set",
+        "skipped.operations=t",
+        "--set",
+        "publication.name=own",
+    ];
+    let check = setup.run_command("check", &new_name);
+    database
+        .execute(&fix_below(&check.stdout, "Publication own"))
+        .await;
+    run_as_application(&database, WRITES).await;
+    database.wait_until_confirmed().await;
+    assert_eq!(outboxd.stop().await, 0);
+
+    run_as_application(&database, WRITES).await;
+    setup.set("skipped.operations", "t");
+    setup.set("publication.name", "own");
+    let mut outboxd = setup.start().await;
+    assert_operations(&database, "events", "ccud-");
+    assert_eq!(outboxd.stop().await, 0);
+}
