@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{ConfigReader, changes, cleanup, unsupported};
 use crate::config::transforms::Transforms;
 use crate::model::{
-    ChangeOptions, DispositionResolver, Operations, SourceKind, SourceTopics, TableName,
+    ChangeOptions, DispositionResolver, Operations, SourceKind, SourceTopics, TableKind, TableName,
     TableSelection, TopicName, UnroutedTables,
 };
 use crate::router::{self, ChainError, TransformChain};
@@ -62,13 +62,20 @@ pub(super) fn outboxes(
     };
     let selection = lists.routed(columns, disposition);
 
-    let names = selection.named_outboxes().unwrap_or_default();
-    let topics = Vec::from_iter(names.iter().map(|name| context.source_topic(name)));
+    // The tables without a router become outboxes only in `add_unrouted`.
+    let outbox_kind = if context.chain.has_router() {
+        TableKind::Outbox
+    } else {
+        TableKind::SentAsItIs
+    };
+    let mut names = selection.plain_names().unwrap_or_default();
+    names.retain(|(_, kind)| *kind == outbox_kind);
+    let topics = Vec::from_iter(names.iter().map(|(name, _)| context.source_topic(name)));
     check_transforms(reader, &context.chain, &topics, router);
     selection
 }
 
-/// Refuses the transforms that cannot run on the routed tables with these source topics.
+/// Refuses the transforms that cannot run on the outboxes with these source topics.
 fn check_transforms(
     reader: &mut ConfigReader<'_>,
     chain: &TransformChain,

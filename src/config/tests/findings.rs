@@ -17,7 +17,6 @@ fn all_problems_are_reported_together_with_origin_and_fix() {
             "c.json: database.hostname: this option is required; specify the database server's host name",
             "c.json: database.user: this option is required; specify a role with REPLICATION",
             "c.json: topic.prefix: this option is required; specify the source's logical name, such as claims-db",
-            "c.json: transforms: no outbox event router is configured, and outboxd sends neither Debezium's change events nor flat rows; adding the router changes the topic, key and value for existing consumers, so keep this connector on Debezium or, if they can change, set \"transforms\": \"outbox\" and \"transforms.outbox.type\": \"io.debezium.transforms.outbox.EventRouter\"",
             "c.json:2: connector.class: the connector \"org.example.Connector\" is not supported; set \"connector.class\": \"io.debezium.connector.postgresql.PostgresConnector\", io.debezium.connector.sqlserver.SqlServerConnector, io.debezium.connector.mysql.MySqlConnector or com.azure.cosmos.kafka.connect.CosmosSourceConnector",
             "c.json:3: database.port: '54x2' is not a valid port; specify an integer from 1 to 65535",
             "c.json:4: table.include.list: the value is an object or a list; use a string, a number, true or false",
@@ -27,7 +26,7 @@ fn all_problems_are_reported_together_with_origin_and_fix() {
     );
     let message = fixture.load().unwrap_err().to_string();
     assert!(
-        message.starts_with("11 problems in the configuration:\n  "),
+        message.starts_with("10 problems in the configuration:\n  "),
         "{message}"
     );
 }
@@ -38,7 +37,7 @@ fn invalid_values_are_rejected() {
         (
             "transforms.outbox.type",
             "org.apache.kafka.connect.transforms.Flatten",
-            "no outbox event router is configured",
+            "is not supported",
         ),
         (
             "transforms.outbox.predicate",

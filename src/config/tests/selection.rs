@@ -51,8 +51,8 @@ fn transforms_for_other_tables_are_accepted() {
     let routed_predicate = ("transforms.outbox.predicate", "isOutbox");
     let dropped_kind = TableKind::PassedOver(IgnoreReason::Dropped);
     for (transforms, class, expected_kind) in [
-        ("other,outbox", UNWRAP, TableKind::SentAsItIs),
-        ("outbox,other", UNWRAP, TableKind::SentAsItIs),
+        ("other,outbox", UNWRAP, TableKind::Outbox),
+        ("outbox,other", UNWRAP, TableKind::Outbox),
         ("other,outbox", "com.example.Other", TableKind::SentAsItIs),
         ("other,outbox", FILTER, dropped_kind),
     ] {
@@ -77,23 +77,14 @@ fn transforms_for_other_tables_are_accepted() {
 }
 
 #[test]
-fn file_without_a_router_gets_one_refusal_that_names_the_consequence() {
-    let with_only = |class: &str| {
-        ConfigFixture::minimal(&[
-            ("transforms", "unwrap"),
-            ("transforms.unwrap.type", class),
-            ("transforms.outbox.type", ""),
-        ])
-    };
+fn unlisted_router_gets_one_refusal_that_names_the_consequence() {
+    let changes = [("transforms", "unwrap"), ("transforms.unwrap.type", UNWRAP)];
+    let problems = ConfigFixture::minimal(&changes).problems();
+    assert_eq!(problems.len(), 1, "{problems:#?}");
+    assert!(problems[0].contains("changes the topic, key and value"));
 
-    for class in [UNWRAP, "io.debezium.transforms.ContentBasedRouter"] {
-        let problems = with_only(class).problems();
-        assert_eq!(problems.len(), 1, "{problems:#?}");
-        assert!(problems[0].contains("changes the topic, key and value"));
-
-        let replacement = problems[0].rsplit('"').nth(1).unwrap();
-        with_only(replacement).load().unwrap();
-    }
+    let list = problems[0].rsplit('"').nth(1).unwrap();
+    ConfigFixture::minimal(&[("transforms", list)]).config();
 }
 
 #[test]
@@ -136,8 +127,7 @@ fn transforms_applied_to_events_must_be_supported() {
         routed_predicate,
     ];
     for (transforms, class, extra, expected) in [
-        ("other,outbox", UNWRAP, &[][..], "would skip every event"),
-        ("outbox,other", FILTER, &[], "drops every record"),
+        ("outbox,other", FILTER, &[][..], "drops every record"),
         (
             "other,outbox",
             "x.Y",
