@@ -312,6 +312,9 @@ impl Converter {
             (Self::Plain | Self::ByteArray | Self::BinaryData { .. }, Data::Bytes(bytes)) => {
                 out.extend_from_slice(bytes);
             }
+            (Self::Plain | Self::String | Self::SimpleHeader, Data::Text(text)) => {
+                out.extend_from_slice(text.as_bytes());
+            }
             (Self::SimpleHeader, data) => {
                 out.extend_from_slice(text::to_header(schema, data).as_bytes());
             }

@@ -21,7 +21,6 @@ use row_struct::{RowStruct, RowVersion, is_listed};
 
 /// The header of a key change's delete and tombstone.
 const NEW_KEY_HEADER: &str = "__debezium.newkey";
-/// The header of a key change's create.
 
 /// The topic and schemas of a table's change events, as of one description in the stream.
 pub(super) struct ChangeTable {

@@ -1,14 +1,16 @@
 //! Warns about the parts of a record that would hold a placeholder instead of the event's data.
 
-use super::EventTranslator;
 use super::columns::TableColumns;
 use super::outbox_table::column_name;
+use super::pipeline::undecided_router;
+use super::{EventRow, EventTranslator, Position};
 use crate::convert::{
     BYTE_ARRAY_CONVERTER, Converter, JSON_CONVERTER, Kind, Placeholder, Role,
     SIMPLE_HEADER_CONVERTER, Schema,
 };
 use crate::model::finding::Finding;
-use crate::model::{KeySource, Relation, TableFacts, advice};
+use crate::model::{KeySource, Relation, TableFacts, Value, advice};
+use crate::router::{ConnectRecord, TransformChain};
 
 impl EventTranslator {
     /// Returns a warning for each key, value or header whose type shows that it is a placeholder.
@@ -18,6 +20,9 @@ impl EventTranslator {
         relation: &Relation,
         facts: &TableFacts,
     ) -> Vec<Finding> {
+        if self.settings.selection.is_unrouted(&relation.table) {
+            return self.check_change_parts(relation, facts);
+        }
         let Some(plan) = self.router_plan(relation) else {
             return Vec::new();
         };
@@ -66,6 +71,62 @@ impl EventTranslator {
         warnings
             .chain(large_object.map(|column| column.finding()))
             .collect()
+    }
+
+    /// Checks that the converters can write the key and the value that the transforms make of a change.
+    pub(super) fn check_change_parts(
+        &self,
+        relation: &Relation,
+        facts: &TableFacts,
+    ) -> Vec<Finding> {
+        let Some(record) = self.sample_change(relation, facts) else {
+            return Vec::new();
+        };
+
+        let table = &relation.table;
+        let check = |role, schema: &Schema| {
+            let (part, converter) = self.converter(role);
+            if let Err(error) = converter.check(schema) {
+                return Some(Finding::error(
+                    format!("The {part}s of table {table} cannot be sent: {error}."),
+                    advice(format!("set {part}.converter={JSON_CONVERTER}")),
+                ));
+            }
+
+            let placeholder = converter.placeholder(schema)?;
+            // A key such as `Struct{id=1}` does its job, unless a field's content is missing.
+            if let (Role::Key, Kind::Struct(fields)) = (role, &schema.kind) {
+                fields
+                    .iter()
+                    .find_map(|field| Converter::String.placeholder(&field.schema))?;
+            }
+            Some(Finding::warning(
+                format!(
+                    "The {part}s of table {table} are sent as {}, which describes a Java object instead of \
+                     giving its content, as in Debezium with StringConverter.",
+                    placeholder.example()
+                ),
+                advice(describe_fix(role, part, placeholder)),
+            ))
+        };
+
+        let parts = [(Role::Key, record.key), (Role::Value, record.value)];
+        parts
+            .into_iter()
+            .filter_map(|(role, part)| check(role, part.schema.as_deref()?))
+            .collect()
+    }
+
+    /// Returns the transformed record of an empty row, unless a transform drops or rejects it.
+    fn sample_change(&self, relation: &Relation, facts: &TableFacts) -> Option<ConnectRecord> {
+        let table = self.table_builder().change_table(relation, facts).ok()?;
+        let row = relation.columns.iter().map(|_| Value::Null).collect();
+        let insert = EventRow::inserted(relation.id, row);
+        let mut record = table.record(&insert, Position::outside_wal()).ok()?;
+
+        let mut chain = TransformChain::clone(&self.settings.chain);
+        let result = chain.apply(&mut record, |_| Err(undecided_router()));
+        result.ok().flatten().map(|_| record)
     }
 
     /// Returns the name of a part of the record, and its converter.

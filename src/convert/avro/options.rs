@@ -22,8 +22,8 @@ pub(crate) enum Flavour {
 ///
 /// `enhanced.avro.schema.support`, `generalized.sum.type.support`, `allow.optional.map.keys` and
 /// `flatten.singleton.unions` apply to schemas that Debezium does not produce.
-/// `ignore.default.for.nullables` has no effect, because the event router has already replaced
-/// NULL with the default.
+/// `ignore.default.for.nullables` has no effect after the event router, which has already replaced
+/// NULL with the default, and is refused without it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AvroEncodingOptions {
     pub(crate) flavour: Flavour,

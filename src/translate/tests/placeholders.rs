@@ -21,6 +21,28 @@ fn with_strings([key, value, placement]: [&str; 3]) -> TranslatorConfig<'static>
 }
 
 #[test]
+fn change_records_are_checked_against_their_converters() {
+    for (key_column, value, expected) in [
+        (0, JSON, None),
+        (3, JSON, Some("keys of table public.outbox are sent as")),
+        (0, Converter::String, Some("are sent as Struct{...}")),
+        (0, Converter::ByteArray, Some("cannot be sent")),
+    ] {
+        let mut config = with_strings(["id", "content", "kind:header"]);
+        config.chain = Arc::new(router::TransformChain::new(Vec::new()));
+        config.converters.value = value;
+        let mut relation = relation();
+        relation.columns[key_column].is_key = true;
+
+        let translator = EventTranslator::new(config).unwrap();
+        let findings = translator.check_change_parts(&relation, &TableFacts::default());
+        let text: String = findings.iter().map(ToString::to_string).collect();
+        assert_eq!(findings.len(), usize::from(expected.is_some()), "{text}");
+        assert!(text.contains(expected.unwrap_or_default()), "{text}");
+    }
+}
+
+#[test]
 fn each_part_with_a_placeholder_gets_its_own_fix() {
     let (key, value) = (
         ["raw", "content", "kind:header"],

@@ -16,11 +16,15 @@ pub(super) struct EventForm {
     /// Whether events can be logical decoding messages, whose fields can be objects.
     has_messages: bool,
     is_renamed: bool,
+    /// Whether the converters get the router's keys and values. No others can be judged here.
+    is_routers: bool,
 }
 
 impl EventForm {
     pub(super) fn of(config: &Settings) -> Self {
+        let chain = &config.transforms;
         Self {
+            is_routers: chain.has_router() && chain.reshapes().all(|step| step.is_unwrap()),
             router: config.router.clone(),
             is_expanded: config.expansion.is_some(),
             has_messages: config.transforms.decodes_messages(),
@@ -32,8 +36,9 @@ impl EventForm {
     pub(super) fn check_strategy(&self, converter: &AvroConverter) -> Option<Finding> {
         // Confluent's converter wraps an object's record in a union, which has no name.
         let has_objects = self.has_messages || self.is_expanded && !converter.is_key;
-        let can_be_record =
-            self.has_envelope(converter) || has_objects && !converter.is_confluent();
+        let can_be_record = !self.is_routers
+            || self.has_envelope(converter)
+            || has_objects && !converter.is_confluent();
         if can_be_record || !self.is_used(converter) || converter.subject("", None).is_some() {
             return None;
         }
@@ -93,6 +98,7 @@ impl EventForm {
                 severity,
                 format!("can send no event with {source}: {error}"),
             ),
+            Ok(_) if !self.is_routers => return None,
             Ok(schema) => match schema.find_obstacle(&outline) {
                 Some(reason) if self.has_messages => (
                     Severity::Warning,
