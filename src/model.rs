@@ -25,6 +25,7 @@ mod java_pattern;
 pub(crate) mod java_properties;
 mod json_path;
 mod key_columns;
+pub(crate) mod key_id;
 mod key_source;
 mod lateness;
 mod log_ends;

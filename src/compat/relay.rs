@@ -63,7 +63,15 @@ pub async fn skip(
     request: SkipRequest,
 ) -> Result<bool, RunError> {
     let servers = Arc::new(NetworkServer);
-    Ok(wal::skip(servers, &config.into(), stop, status, request).await?)
+    Ok(wal::skip(
+        servers,
+        &config.into(),
+        stop,
+        status,
+        request,
+        wal::SkipChoice::Only,
+    )
+    .await?)
 }
 
 /// Passes the slot's pending events to a callback, without confirming them.
@@ -198,7 +206,7 @@ impl Whereabouts {
         topics: &[String],
         limit: usize,
     ) -> Result<Vec<Self>, RelayError> {
-        Ok(Self::list_latest(&config.into(), topics, limit).await?)
+        Ok(Self::list_latest(&config.into(), Default::default(), topics, limit).await?)
     }
 }
 

@@ -1,5 +1,7 @@
 //! The settings that determine the records of a change which no event router handles.
 
+use serde::{Deserialize, Serialize};
+
 use super::name_adjustment::NameAdjustments;
 use super::{DebeziumVersion, KeyColumns, NameFilter};
 
@@ -43,7 +45,7 @@ impl Default for ChangeOptions {
 }
 
 /// A set of operations, which always includes inserts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Operations {
     pub(crate) updates: bool,
     pub(crate) deletes: bool,

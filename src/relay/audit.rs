@@ -2,7 +2,8 @@
 //!
 //! Each row is delivered, pending, discarded, missing or unknown.
 //!
-//! - `proof` defines when a record proves a row, and `ledger` applies that to many rows.
+//! - `proof` defines when a record proves a row, and `ledger` applies that to many rows, with an
+//!   `entry` for each.
 //! - `rows` reads the tables, `search` the topics, and `pending` what is still to be delivered.
 //! - `content` matches the rest with the records that have no id.
 //! - `verdict` and `compaction` judge the rows that have no record.
@@ -14,6 +15,7 @@
 mod compaction;
 mod content;
 mod decisions;
+mod entry;
 mod find;
 mod latest;
 mod ledger;
@@ -31,6 +33,7 @@ mod verdict;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub(crate) use decisions::LogHistory;
@@ -47,12 +50,13 @@ pub(super) use verdict::Assumptions;
 use super::error::Failure;
 use super::replay::{Replay, Selection, StoredEvents};
 use crate::config::{PoisonPolicy, Settings};
-use crate::model::TableName;
+use crate::model::{Operations, TableName};
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::sink::{BrokerError, BrokerErrorKind, RecordStore, TopicReader};
 use crate::source::table::{RowCondition, StoredRow};
 use content::ContentMatches;
 use decisions::Decisions;
+use ledger::NearMatch;
 use proof::Digest;
 use rows::{AuditedRow, Order, RowOutput, for_each_row};
 use search::Search;
@@ -98,6 +102,8 @@ pub struct Audit {
     decisions: Decisions,
     /// The number of rows that an operator has given up. They count as left out.
     pub(crate) discarded: u64,
+    /// The changes other than inserts that the tables send, and that no audit can verify.
+    pub(crate) unaudited: Operations,
     trace: Option<Trace>,
 }
 
@@ -198,6 +204,7 @@ impl Audit {
         for table in &rows.tables {
             id_column(&mut rows.translator, table)?;
         }
+        let unaudited = config.wanted_operations(rows.tables.iter().map(|rows| rows.table.name()));
         let dead = pending::dead_rows(config, &mut rows).await?;
         let unmarked = pending::exclude_unmarked(&mut rows).await?;
         let mut search = Box::pin(Search::run(config, &mut rows, assumptions, trace)).await?;
@@ -221,6 +228,7 @@ impl Audit {
             dead,
             decisions: Decisions::new(),
             discarded: 0,
+            unaudited,
             trace: search.trace.take(),
         };
         audit
@@ -290,8 +298,10 @@ impl Audit {
                 return ControlFlow::Continue(());
             };
             let event = (row.table.table.name().clone(), row.digest.id);
+            // An update explains why a row differs from its skipped insert, or why an old row is selected.
+            let is_updated = *near_match == NearMatch::Updated;
             let verdict = match self.decisions.get(&event) {
-                Some(decision) if decision.is_ambiguous => {
+                Some(decision) if decision.is_ambiguous && !is_updated => {
                     RowVerdict::Unknown(Doubt::MayBeDiscarded)
                 }
                 Some(_) => RowVerdict::Discarded,
@@ -305,7 +315,8 @@ impl Audit {
                     counts.left_out += 1;
                 }
                 RowVerdict::Unknown(doubt) => {
-                    self.has_unmatched_rows |= judge.was_searched_for(&row);
+                    let is_explained = is_updated && doubt == Doubt::MayBeOlder;
+                    self.has_unmatched_rows |= judge.was_searched_for(&row) && !is_explained;
                     *self.doubts.entry(doubt).or_default() += 1;
                     counts.same_id += u64::from(doubt == Doubt::SharedId);
                     counts.removed += u64::from(doubt != Doubt::SharedId);
@@ -321,13 +332,26 @@ impl Audit {
             ControlFlow::Continue(())
         };
         for_each_row(&mut self.rows, Order::Written, on_row).await?;
-        // A row that was deleted or changed during the audit has still not been proven.
-        if let vanished @ 1.. = (absent.len() - self.verdicts.len()) as u64 {
-            self.has_unmatched_rows |= search.reader.is_some() && search.denied.is_empty();
-            self.counts.removed += vanished;
-            self.doubts.insert(Doubt::Changed, vanished);
-        }
+        self.count_vanished_rows(search);
         Ok(())
+    }
+
+    /// Accounts for the absent rows that were deleted or changed during the audit.
+    fn count_vanished_rows(&mut self, search: &Search) {
+        for (row, near_match) in &search.absent {
+            if self.verdicts.contains_key(row) {
+                continue;
+            }
+
+            if *near_match == NearMatch::Deleted {
+                // That delete was the row's own, and so was the insert before it.
+                self.counts.delivered += 1;
+            } else {
+                self.has_unmatched_rows |= search.reader.is_some() && search.denied.is_empty();
+                self.counts.removed += 1;
+                *self.doubts.entry(Doubt::Changed).or_default() += 1;
+            }
+        }
     }
 
     /// Returns the number of unknown rows for each reason, with what would decide them.
@@ -393,8 +417,10 @@ impl Audit {
             mut rows, verdicts, ..
         } = self;
         rows.total = total;
+        let changes = Arc::clone(&rows.changes);
         rows.filter = Some(Box::new(move |translator, event| {
-            let verdict = rows::digest_of(translator, event).and_then(|row| verdicts.get(&row));
+            let verdict =
+                rows::digest_of(translator, &changes, event).and_then(|row| verdicts.get(&row));
             verdict.copied().is_some_and(is_wanted)
         }));
         rows
@@ -427,7 +453,7 @@ async fn narrow_selection(rows: &mut Replay, ids: &IdSet) -> Result<(), Failure>
     }
     let tables = std::mem::take(&mut rows.tables);
     for mut table in tables.into_iter().filter(|_| ids.len() > 0) {
-        let column = id_column(&mut rows.translator, &table)?.to_owned();
+        let column = id_column(&mut rows.translator, &table)?;
         let (mut texts, mut has_null) = (Vec::new(), false);
         let mut on_row = |row: &StoredRow| {
             let text = row.get(0)?;

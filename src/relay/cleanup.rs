@@ -120,7 +120,9 @@ impl CleanupTask {
         {
             let reader = store.open_reader(READ_TIMEOUT, None).await;
             let reader = reader.map_err(read_error)?;
-            let mut deleter = Deleter::new(&*database, &mut translator, &mut tables, until);
+            let connector = connector_name(&self.config);
+            let mut deleter =
+                Deleter::new(&*database, &mut translator, &mut tables, &connector, until);
             self.clean_topics(&reader, &mut deleter, &surveyed).await?;
             if let Err(error) = self.clean_topics(&reader, &mut deleter, &learned).await {
                 self.require_no_gap()?;
@@ -154,7 +156,7 @@ impl CleanupTask {
             Some(_) => until.saturating_add(self.delay_millis()),
             None => until,
         };
-        if tables.iter().all(|table| table.survey.covers(horizon)) {
+        if tables.iter().all(|table| table.has_all_topics(horizon)) {
             return BTreeSet::new();
         }
         if let PoisonPolicy::DeadLetter(dead_letters) = &self.config.poison {

@@ -5,12 +5,15 @@
 //! - `trace` starts its span.
 //! - `unsent` handles a rejected event.
 //! - `registry` waits for an event's schema ID, and `decoder` reads Avro records back.
+//! - `change_reader` recognises the records of unrouted tables, which `fields` takes apart.
 //! - `selected` requests the Avro schemas that a comparison of rows with records needs.
 //! - `ids` holds compact sets of event IDs.
 //! - `preview` shows an event without sending it.
 //! - `scan` reads whole tables.
 
+mod change_reader;
 mod decoder;
+mod fields;
 pub(super) mod ids;
 mod preview;
 mod registry;
@@ -21,6 +24,7 @@ mod trace;
 pub(super) mod translation;
 pub(super) mod unsent;
 
+pub(crate) use change_reader::{ChangeReader, ChangeRecord};
 pub(crate) use decoder::{RecordComparison, RecordDecoder, ValueForm};
 pub(crate) use preview::OwnedRecord;
 pub(super) use sender::EventSender;

@@ -15,19 +15,20 @@ mod polled;
 mod selection;
 
 use std::ops::Deref;
+use std::sync::Arc;
 
 pub use selection::Selection;
 pub(super) use selection::sole_timestamp_column;
 
 use crate::config::{PoisonPolicy, PollConfig, PostgresSettings, Settings};
-use crate::model::{KeySource, TopicName, TypeOid};
+use crate::model::{KeySource, Operations, TableName, TopicName, TypeOid};
 use crate::ops;
 use crate::relay::changes::ChangeConfig;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::{EventError, EventLocation, Failure};
 use crate::relay::event::scan::{RowFilter, RowScan, ScanProgress, ScanSender};
 use crate::relay::event::translation::build_translator;
-use crate::relay::event::{EventSender, OwnedRecord};
+use crate::relay::event::{ChangeReader, EventSender, OwnedRecord, RecordComparison};
 use crate::relay::run_id::new_run_id;
 use crate::relay::stop::Stop;
 use crate::source::SourceOrigin;
@@ -43,6 +44,23 @@ pub(crate) enum StoredEvents<'c> {
 }
 
 impl StoredEvents<'_> {
+    /// Returns whether a table's changes can be sent without the router.
+    pub(in crate::relay) fn has_unrouted(&self) -> bool {
+        matches!(self, Self::Wal(config) if config.source.tables.has_unrouted())
+    }
+
+    /// Returns the operations that can give a record for any of these tables.
+    pub(in crate::relay) fn wanted_operations<'t>(
+        &self,
+        tables: impl Iterator<Item = &'t TableName>,
+    ) -> Operations {
+        let Self::Wal(config) = self else {
+            return Operations::INSERTS;
+        };
+        let wanted = tables.map(|table| config.source.tables.wanted_operations(table));
+        wanted.fold(Operations::INSERTS, Operations::union)
+    }
+
     async fn find_tables(&self, selection: &Selection) -> Result<Replay, Failure> {
         match *self {
             Self::Wal(config) => Box::pin(logged::find(config, selection)).await,
@@ -71,6 +89,8 @@ pub struct Replay {
     pub(in crate::relay) reader: Box<dyn TableReader>,
     pub(in crate::relay) translator: EventTranslator,
     pub(in crate::relay) tables: Vec<SelectedRows>,
+    /// The reader for the records of all unrouted tables, selected or not.
+    pub(in crate::relay) changes: Arc<ChangeReader>,
     /// Whether the connector has several outboxes, even if `tables` has been narrowed to one.
     pub(in crate::relay) has_several_outboxes: bool,
     pub(in crate::relay) total: u64,
@@ -179,10 +199,16 @@ impl Replay {
             reader,
             has_several_outboxes: tables.len() > 1,
             tables,
+            changes: Arc::default(),
             total: 0,
             filter: None,
             order_note: None,
         })
+    }
+
+    /// Returns what it takes to compare records with the rows of the registered tables.
+    pub(in crate::relay) fn comparison(&self) -> RecordComparison {
+        RecordComparison::of(&self.translator, &self.changes)
     }
 
     /// Gives the events new message IDs, so that duplicate detection does not drop them.

@@ -86,6 +86,7 @@ pub(crate) use peek::peek;
 pub(super) use peek::peek_copy;
 pub(crate) use recovery_slot::{has_held_position, release_recovery_slot, replace_lost_slot};
 pub(crate) use skip::skip;
+pub(crate) use skip_state::SkipChoice;
 pub use skip_state::SkipRequest;
 pub(crate) use slot_guard::{check_slot_owner, find_slot_owner};
 pub(crate) use standby_lag::check_standby_lag;

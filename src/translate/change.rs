@@ -110,6 +110,11 @@ impl ChangeTable {
         self.key.as_ref().map_or(&[], |(_, key)| key.indexes())
     }
 
+    /// Returns the indexes of the columns in `before` and `after`.
+    pub(super) fn value_columns(&self) -> &[usize] {
+        self.row.indexes()
+    }
+
     /// Returns whether this part of a change has a record. As in Debezium, `skipped.operations`
     /// applies to the record's operation, so the create of a key change is never skipped.
     pub(super) fn has_record(&self, change: &EventRow<'_>) -> bool {

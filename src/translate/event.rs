@@ -8,7 +8,7 @@ use super::outbox_table::OutboxTable;
 use super::problem::TranslateError;
 use super::{EventTranslator, StreamTable};
 use crate::convert::{BinaryMode, Kind, Schema, to_neutral_text};
-use crate::model::{KeySource, Outbox, RowChecksum, Value};
+use crate::model::{KeySource, Outbox, RowChecksum, Value, key_id};
 use crate::router::{Expression, RoutingKey};
 
 /// A row or logical decoding message that may be an event.
@@ -27,6 +27,11 @@ type RawValue<'r> = Option<Cow<'r, [u8]>>;
 impl EventTranslator {
     /// Returns an event's display ID and outbox, or `None` if it is not from a configured outbox.
     pub(crate) fn identify(&self, event: &Event<'_>) -> Option<(String, Outbox)> {
+        if let Some((table, change)) = self.as_change(event) {
+            let id = String::from_utf8_lossy(&table.event_id(change)).into_owned();
+            return Some((id, Outbox::Table(table.name.clone())));
+        }
+
         let (id, outbox) = match event {
             Event::Row(row) => {
                 let table = self.tables.outbox(row.relation)?;
@@ -38,7 +43,7 @@ impl EventTranslator {
                 (id, message.outbox())
             }
         };
-        Some((id.unwrap_or_else(|| "without id".to_owned()), outbox))
+        Some((id.unwrap_or_else(|| key_id::NO_ID.to_owned()), outbox))
     }
 
     /// Returns the display ID and outbox of an event that must be from a configured outbox.
@@ -56,9 +61,13 @@ impl EventTranslator {
     }
 
     /// Returns the raw ID of an outbox row.
-    pub(crate) fn row_id<'r>(&self, event: &Event<'r>) -> Option<&'r [u8]> {
+    pub(crate) fn row_id<'r>(&self, event: &Event<'r>) -> RawValue<'r> {
+        if let Some((table, change)) = self.as_change(event) {
+            return Some(table.event_id(change));
+        }
+
         match event {
-            Event::Row(row) => event_id(self.tables.outbox(row.relation)?, row),
+            Event::Row(row) => event_id(self.tables.outbox(row.relation)?, row).map(Cow::Borrowed),
             Event::Message(_) => None,
         }
     }
@@ -112,6 +121,10 @@ impl EventTranslator {
         &self,
         event: &Event<'r>,
     ) -> (RawValue<'r>, RawValue<'r>) {
+        if let Some((table, change)) = self.as_change(event) {
+            return (table.raw_key(change), Some(table.raw_row(change).into()));
+        }
+
         let row = match event {
             Event::Row(row) => row,
             Event::Message(message) => return (None, Some(message.content.into())),
@@ -130,6 +143,10 @@ impl EventTranslator {
 
     /// Returns the checksum of an outbox row, which is the same in the log and in the table.
     pub(crate) fn row_checksum(&self, event: &Event<'_>) -> Option<RowChecksum> {
+        if let Some((table, change)) = self.as_change(event) {
+            return Some(table.checksum(change));
+        }
+
         let Event::Row(row) = event else {
             return None;
         };

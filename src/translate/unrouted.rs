@@ -8,6 +8,7 @@ use super::position::Position;
 use super::problem::{TableProblem, TranslationFailure};
 use super::record::EncodedRecord;
 use super::row_encoder::RowEncoder;
+use crate::model::key_id::IdColumns;
 use crate::model::{Relation, TableFacts, TableName};
 use crate::router::TransformChain;
 
@@ -15,6 +16,7 @@ use crate::router::TransformChain;
 pub(super) struct UnroutedTable {
     pub(super) name: TableName,
     pub(super) changes: ChangeTable,
+    pub(super) id: IdColumns,
     pipeline: Pipeline,
 }
 
@@ -25,9 +27,11 @@ impl UnroutedTable {
         facts: &TableFacts,
     ) -> Result<Self, TableProblem> {
         builder.predict(&relation.table)?;
+        let changes = builder.change_table(relation, facts)?;
         Ok(Self {
             name: relation.table.clone(),
-            changes: builder.change_table(relation, facts)?,
+            id: IdColumns::new(relation, changes.primary_key()),
+            changes,
             pipeline: Pipeline::new(TransformChain::clone(builder.chain), builder.converters),
         })
     }

@@ -11,7 +11,9 @@ mod cells;
 
 pub mod advice;
 pub mod deployment;
+mod envelope;
 mod first_start;
+pub mod form;
 mod log;
 mod one_row;
 pub mod oracle;

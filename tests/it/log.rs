@@ -26,6 +26,7 @@ mod other_tables;
 mod poison;
 mod position_headers;
 mod prerequisites;
+mod primary_keys;
 mod publication_changes;
 mod published_tables;
 mod query_load;

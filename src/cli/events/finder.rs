@@ -40,7 +40,9 @@ async fn find(
             let mut all_topics = Box::pin(Whereabouts::likely_topics(&stored)).await;
             all_topics.extend(topics.iter().cloned());
             let topics = Vec::from_iter(all_topics);
-            let latest = Whereabouts::list_latest(config, &topics, LATEST_EVENT_COUNT).await?;
+            let decoder = Box::pin(stored.id_decoder()).await?;
+            let latest =
+                Whereabouts::list_latest(config, decoder, &topics, LATEST_EVENT_COUNT).await?;
             return Ok(latest
                 .into_iter()
                 .map(|event| LocatedEvent::new(event, None))

@@ -7,6 +7,7 @@ use crate::config::{OnFatal, PostgresSettings};
 use crate::driver::{CommandError, SkipTarget};
 use crate::model::Lsn;
 use crate::ops::ConnectorStatus;
+use crate::relay::wal::SkipChoice;
 use crate::relay::{self, PendingEvent, SkipRequest, Stop};
 use crate::source::postgres::NetworkServer;
 
@@ -18,11 +19,19 @@ pub(super) async fn skip(
 ) -> Result<String, CommandError> {
     let position = target.position.map(|text| text.parse::<Lsn>()).transpose();
     let mut events = target.events.unwrap_or_default();
-    let lsn = match (position, &events[..], &target.table) {
-        (Ok(Some(lsn)), [], None) => lsn,
+    let (lsn, choice) = match (position, &events[..], &target.table) {
+        (Ok(Some(lsn)), [], None) => (lsn, SkipChoice::Only),
         // The stream finds a shared id only at its second event. With exactly-once delivery, a committed
         // position could have passed the first by then.
-        (Ok(Some(lsn)), [_], None) if config.transactions.is_none() => lsn,
+        (Ok(Some(lsn)), [id], None) if config.transactions.is_none() => {
+            let mut found = None;
+            if config.source.tables.has_unrouted() {
+                found = Box::pin(find_transaction(config, id, None, Some(lsn)))
+                    .await
+                    .ok();
+            }
+            found.unwrap_or((lsn, SkipChoice::Only))
+        }
         (Ok(lsn), [id], table) => {
             Box::pin(find_transaction(config, id, table.as_ref(), lsn)).await?
         }
@@ -43,29 +52,36 @@ pub(super) async fn skip(
         reason: target.reason,
     };
     let servers = Arc::new(NetworkServer);
-    let skip = relay::wal::skip(servers, &config, stop, status, request.clone());
+    let skip = relay::wal::skip(servers, &config, stop, status, request.clone(), choice);
     match Box::pin(skip).await? {
         true => Ok(success_message(&request)),
         false => Err(CommandError::failed("stopped before anything was skipped")),
     }
 }
 
-/// Returns the commit position of the only pending event that matches.
+/// Returns the commit position of the only pending event that matches, or of a row's changes at
+/// the given position.
 async fn find_transaction(
     config: &PostgresSettings,
     id: &str,
     table: Option<&String>,
     lsn: Option<Lsn>,
-) -> Result<Lsn, CommandError> {
+) -> Result<(Lsn, SkipChoice), CommandError> {
     let mut matches = Vec::new();
     let mut in_other_tables = Vec::new();
+    let mut are_changes = true;
+    let mut previous = None;
     let mut on_event = |event: PendingEvent| {
         if lsn.is_some_and(|lsn| event.lsn > lsn) {
             return ControlFlow::Break(());
         }
         if event.id == id && lsn.is_none_or(|lsn| lsn == event.lsn) {
             if table.is_none() || event.table.as_ref() == table {
-                matches.push(event.lsn);
+                let is_further_part =
+                    previous.is_some_and(|(at, part)| at == event.at && part < event.part);
+                previous = Some((event.at, event.part));
+                are_changes &= event.operation.is_some();
+                matches.extend((!is_further_part).then_some(event.lsn));
             } else {
                 in_other_tables.push(event.lsn);
             }
@@ -74,7 +90,14 @@ async fn find_transaction(
     };
     relay::wal::peek(config, &mut on_event).await?;
 
-    select_only_match(id, &matches, &in_other_tables)
+    let mut choice = SkipChoice::Only;
+    // Only the command in a rejection's message has a position, and only Kafka is sure to answer.
+    let expects_rejection = lsn.is_some() && config.sink.records().is_ok();
+    if expects_rejection && are_changes && matches.len() > 1 {
+        choice = SkipChoice::Rejected;
+        matches.dedup();
+    }
+    Ok((select_only_match(id, &matches, &in_other_tables)?, choice))
 }
 
 /// Returns the position of the only match. A skip cannot tell events with one id and position apart.

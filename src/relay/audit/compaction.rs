@@ -13,7 +13,7 @@ use super::verdict::Judge;
 use super::{read_error, unix_millis};
 use crate::clock;
 use crate::relay::error::Failure;
-use crate::relay::event::{RecordComparison, RecordDecoder};
+use crate::relay::event::RecordDecoder;
 use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::sink::{ConsumedRecord, RecordRange, TimeWindow, TopicReader};
 
@@ -96,7 +96,7 @@ pub(super) async fn find_superseded(
         .map(|topic| (topic, span.clone()))
         .collect();
     let latest: HashMap<_, _> = candidates.iter().map(|row| (row.key, None)).collect();
-    let decoder = RecordComparison::of(&rows.translator).decoder();
+    let decoder = rows.comparison().decoder();
     let read = reader.read(spans, (latest, decoder), |(latest, decoder), record| {
         let [key, _] = decoder.decode([record.key(), None], || record.headers());
         if let Some(entry) = latest.get_mut(&hash((record.topic(), key.as_deref()))) {

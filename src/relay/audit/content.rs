@@ -13,9 +13,10 @@ use super::search::Search;
 use super::verdict::Assumptions;
 use crate::model::Record;
 use crate::relay::error::Failure;
-use crate::relay::event::{RecordComparison, ValueForm};
+use crate::relay::event::{RecordDecoder, ValueForm};
 use crate::relay::replay::{Replay, StoredEvents};
-use crate::sink::{RecordRange, TimeWindow};
+use crate::sink::{ConsumedRecord, RecordRange, TimeWindow};
+use crate::translate::Operation;
 
 /// The result of comparing the absent rows with the records that have no id.
 #[derive(Default)]
@@ -45,6 +46,25 @@ fn content(topic: &str, key: Option<&[u8]>, value: Option<&[u8]>) -> u64 {
     hash((topic, key, value))
 }
 
+/// Returns the hash by which a row's record is compared.
+pub(super) fn row_content(row: &AuditedRow<'_>, record: &Record<'_>) -> u64 {
+    match &row.change {
+        Some(change) => change.values,
+        None => content(record.topic, record.key, record.value),
+    }
+}
+
+/// Like [`row_content`], for a record in a topic. An update or a delete has none.
+fn record_content(record: &ConsumedRecord<'_>, decoder: &mut RecordDecoder) -> Option<u64> {
+    let parts = [record.key(), record.value()];
+    if let Some(change) = decoder.read_change(record.topic(), parts, || record.headers()) {
+        return (change.operation == Operation::Insert).then_some(change.values);
+    }
+
+    let [key, value] = decoder.decode(parts, || record.headers());
+    Some(content(record.topic(), key.as_deref(), value.as_deref()))
+}
+
 impl ContentMatches {
     /// Reads the topics again, if the search has seen a record without an id.
     pub(super) async fn find(
@@ -70,7 +90,8 @@ impl ContentMatches {
                 && search.absent.contains_key(&row.digest)
             {
                 let earliest = row.earliest_time().filter(|_| trusts_times);
-                matches.add_row(record, earliest);
+                matches.add_row(row_content(&row, record), earliest);
+                matches.are_expected |= row.change.is_some();
             }
         })
         .await?;
@@ -78,14 +99,13 @@ impl ContentMatches {
         let topics = search.survey.topics.iter();
         let readable = topics.filter(|topic| !search.denied.contains(*topic));
         let spans = readable.map(whole).collect();
-        let decoder = RecordComparison::of(&rows.translator).decoder();
+        let decoder = rows.comparison().decoder();
         let read = reader.read(spans, (matches, decoder), |(matches, decoder), record| {
             let evidence = Evidence::of_record(record, "", decoder);
-            if !evidence.is_some_and(|it| it.names_row(matches.has_row_ids)) {
-                let [key, value] =
-                    decoder.decode([record.key(), record.value()], || record.headers());
-                let parts = [key.as_deref(), value.as_deref()];
-                matches.add_record(record.topic(), parts, record.timestamp());
+            if !evidence.is_some_and(|it| it.names_row(matches.has_row_ids))
+                && let Some(content) = record_content(record, decoder)
+            {
+                matches.add_record(record.topic(), content, record.timestamp());
             }
             Continue(())
         });
@@ -94,9 +114,8 @@ impl ContentMatches {
         Ok(matches)
     }
 
-    fn add_row(&mut self, record: &Record<'_>, earliest: Option<i64>) {
-        let twins = (self.contents).entry(content(record.topic, record.key, record.value));
-        let twins = twins.or_insert(Twins {
+    fn add_row(&mut self, content: u64, earliest: Option<i64>) {
+        let twins = self.contents.entry(content).or_insert(Twins {
             rows: 0,
             earliest: i64::MAX,
             records: 0,
@@ -106,9 +125,9 @@ impl ContentMatches {
         twins.earliest = twins.earliest.min(earliest.unwrap_or(i64::MIN));
     }
 
-    fn add_record(&mut self, topic: &str, [key, value]: [Option<&[u8]>; 2], time: Option<i64>) {
+    fn add_record(&mut self, topic: &str, content: u64, time: Option<i64>) {
         let time = time.unwrap_or(i64::MAX);
-        if let Some(twins) = self.contents.get_mut(&content(topic, key, value)) {
+        if let Some(twins) = self.contents.get_mut(&content) {
             self.are_expected = true;
             twins.has_earlier_record |= time < twins.earliest;
             twins.records = (twins.records).saturating_add(u32::from(time >= twins.earliest));
@@ -117,10 +136,6 @@ impl ContentMatches {
         } else {
             self.unexplained.insert(topic.to_owned(), time);
         }
-    }
-
-    fn twins(&self, record: &Record<'_>) -> Option<&Twins> {
-        (self.contents).get(&content(record.topic, record.key, record.value))
     }
 
     /// Returns the number of records that have the content of a row.
@@ -133,13 +148,14 @@ impl ContentMatches {
         let RowOutput::Record(record) = &row.output else {
             return false;
         };
-        !self.is_value_ignored && self.twins(record).is_some_and(|it| it.records >= it.rows)
+        let twins = self.contents.get(&row_content(row, record));
+        !self.is_value_ignored && twins.is_some_and(|it| it.records >= it.rows)
     }
 
     /// Returns whether a record without an id may be that of a row that is not proven.
-    pub(super) fn casts_doubt(&self, record: &Record<'_>, earliest: Option<i64>) -> bool {
-        let twins = self.twins(record);
-        let newest = self.unexplained.get(record.topic).copied();
+    pub(super) fn casts_doubt(&self, topic: &str, content: u64, earliest: Option<i64>) -> bool {
+        let twins = self.contents.get(&content);
+        let newest = self.unexplained.get(topic).copied();
         twins.is_some_and(|it| it.records > 0 || it.has_earlier_record)
             || self.are_expected && newest.is_some() && newest >= earliest
     }
@@ -151,11 +167,7 @@ mod tests {
 
     #[test]
     fn record_without_id_casts_doubt_unless_it_is_explained_or_older() {
-        let row = |value: &'static str| Record {
-            topic: "t",
-            value: Some(value.as_bytes()),
-            ..Record::EMPTY
-        };
+        let row = |value: &str| content("t", None, Some(value.as_bytes()));
         // The rows `a` and `b` were written at time 100 or later.
         for (topic, value, time, are_expected, expected) in [
             ("t", "b", 100, true, false),
@@ -169,10 +181,14 @@ mod tests {
                 are_expected,
                 ..ContentMatches::default()
             };
-            matches.add_row(&row("a"), Some(100));
-            matches.add_row(&row("b"), Some(100));
-            matches.add_record(topic, [None, Some(value.as_bytes())], Some(time));
-            let result = matches.casts_doubt(&row("a"), Some(100));
+            matches.add_row(row("a"), Some(100));
+            matches.add_row(row("b"), Some(100));
+            matches.add_record(
+                topic,
+                content(topic, None, Some(value.as_bytes())),
+                Some(time),
+            );
+            let result = matches.casts_doubt("t", row("a"), Some(100));
             assert_eq!(result, expected, "{topic} {value} {time} {are_expected}");
         }
     }

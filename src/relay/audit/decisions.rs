@@ -103,7 +103,7 @@ async fn read_discards(rows: &mut Replay, absent: &IdSet) -> Result<Decisions, F
             Ok(())
         };
         let columns = (
-            id_column(&mut rows.translator, table)?,
+            &*id_column(&mut rows.translator, table)?,
             polled.error.as_deref(),
         );
         rows.reader
@@ -130,7 +130,7 @@ pub(in crate::relay) async fn exclude_skipped(
 ) -> Result<Option<Omission>, Failure> {
     let mut omission = None;
     for table in &mut rows.tables {
-        let column = id_column(&mut rows.translator, table)?.to_owned();
+        let column = id_column(&mut rows.translator, table)?;
         let mut excluded = Vec::new();
 
         for (id, skip) in skips_in(table, skipped) {
@@ -199,7 +199,7 @@ impl SkippedRow<'_> {
     ) -> Result<bool, Failure> {
         let table = &self.table.table;
         let selection = RowSelection {
-            conditions: vec![has_id(id_column(translator, self.table)?, self.id)],
+            conditions: vec![has_id(&id_column(translator, self.table)?, self.id)],
             order_by: self.table.selection.order_by.clone(),
         };
         if reader.count(table, &selection).await? > 1 {

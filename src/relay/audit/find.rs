@@ -15,6 +15,7 @@ use super::{Audit, LogHistory};
 use crate::config::Settings;
 use crate::model::{Blocker, TableName, canonical_uuid};
 use crate::relay::error::Failure;
+use crate::relay::event::RecordDecoder;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
 
@@ -90,7 +91,11 @@ impl EventSearch {
         let mut rows = Replay::open(config, selection).await?;
         let mut trace = Trace {
             keys: selection.aggregates.clone(),
-            topics: topics.iter().cloned().collect(),
+            topics: topics
+                .iter()
+                .chain(rows.changes.topics())
+                .cloned()
+                .collect(),
             values: self.decodes_avro.then(AvroValues::new),
             ..Trace::default()
         };
@@ -142,7 +147,6 @@ impl EventSearch {
         let audit = Audit::compare(config, rows, &assumptions, Some(trace), &mut on_missing);
         let mut audit = Box::pin(audit).await?;
         audit.decisions.extend(skips);
-        audit.decisions.retain(|_, decision| !decision.is_ambiguous);
 
         // During an outage, the search is worth finishing only if a row is still waiting.
         if let Some(outage) = audit
@@ -191,13 +195,20 @@ impl EventSearch {
         let unknown = |reason: &str| EventState::Unknown(reason.to_owned());
         let is_blocker = |blocker: &Blocker| blocker.is_event(&event.id, &table.to_string());
         let decision = audit.decisions.get(&(table.clone(), digest.id));
+        let verdict = audit.verdicts.get(digest);
+        let decision = decision
+            .filter(|decision| !decision.is_ambiguous || verdict == Some(&RowVerdict::Discarded));
         let discarded = decision.map(|decision| EventState::Discarded(decision.reason.clone()));
 
-        Some(match audit.verdicts.get(digest) {
+        Some(match verdict {
             _ if event.absence.is_some() => unknown("the configuration produces no record for it"),
             Some(RowVerdict::Missing) => EventState::Missing,
             Some(RowVerdict::Unknown(Doubt::Unreadable)) => self.judge_passed_row(polled),
             Some(RowVerdict::Unknown(doubt)) => unknown(doubt.explanation()),
+            // The row's insert can be delivered while a later change of it blocks the stream.
+            _ if !audit.unaudited.is_inserts_only() && self.blockers.iter().any(is_blocker) => {
+                EventState::Blocking
+            }
             _ if !event.places.is_empty() => return None,
             Some(RowVerdict::Delivered) => unknown("a record has its content, but no id"),
             _ if discarded.is_some() => return discarded,
@@ -273,10 +284,11 @@ impl Whereabouts {
     /// Fails if the topics cannot be read.
     pub(crate) async fn list_latest(
         config: &Settings,
+        decoder: RecordDecoder,
         topics: &[String],
         limit: usize,
     ) -> Result<Vec<Self>, Failure> {
-        let records = read_latest(config, topics, limit).await?;
+        let records = read_latest(config, decoder, topics, limit).await?;
         let mut events = Vec::new();
         assign_records(&mut events, &[], records);
         Ok(events)
@@ -293,6 +305,7 @@ impl Trace {
     /// Adds the topics of the first rows, which avoids reading a large table.
     async fn add_sampled_topics(&mut self, config: &StoredEvents<'_>) -> Result<(), Failure> {
         let mut rows = Replay::open(config, &Selection::default()).await?;
+        self.topics.extend(rows.changes.topics().cloned());
         let mut count = 0;
         let order = Order::cheapest(&rows);
         for_each_row(&mut rows, order, |row| {
@@ -331,7 +344,13 @@ fn spellings(id: &str) -> Vec<String> {
 fn assign_records(events: &mut Vec<Whereabouts>, digests: &[Digest], records: Vec<TracedRecord>) {
     let by_digest: HashMap<Digest, usize> = digests.iter().copied().zip(0..).collect();
     let mut by_id: HashMap<IdHash, usize> = digests.iter().map(|row| row.id).zip(0..).collect();
-    for TracedRecord { id, digest, place } in records {
+    for TracedRecord {
+        id,
+        digest,
+        place,
+        is_deleted,
+    } in records
+    {
         let index = by_digest.get(&digest).copied().unwrap_or_else(|| {
             *by_id.entry(digest.id).or_insert_with(|| {
                 events.push(Whereabouts {
@@ -343,7 +362,10 @@ fn assign_records(events: &mut Vec<Whereabouts>, digests: &[Digest], records: Ve
                 events.len() - 1
             })
         });
-        let is_proof = place.is_dead_letter || digests.get(index).is_none_or(|row| *row == digest);
+        let is_proof = place.is_dead_letter
+            || digests
+                .get(index)
+                .is_none_or(|row| *row == digest && !is_deleted);
         if let Some(event) = events.get_mut(index).filter(|_| is_proof) {
             event.places.push(place);
         }

@@ -13,6 +13,7 @@ use super::{open_topics, read_error};
 use crate::config::Settings;
 use crate::relay::error::Failure;
 use crate::relay::event::RecordDecoder;
+use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::sink::{ConsumedRecord, Offsets, RecordRange, TimeWindow, TopicState};
 
 /// The factor by which each further read extends the range.
@@ -24,14 +25,27 @@ const MAX_DEPTH: i64 = 32_768;
 struct Collector {
     trace: Trace,
     connector: String,
+    decoder: RecordDecoder,
     limit: usize,
     /// The number of records read from each partition of each topic.
     counts: HashMap<(String, i32), usize>,
 }
 
+impl StoredEvents<'_> {
+    /// Returns a decoder that finds the ids of records. Only an unrouted table must be inspected for that.
+    pub(crate) async fn id_decoder(&self) -> Result<RecordDecoder, Failure> {
+        if !self.has_unrouted() {
+            return Ok(RecordDecoder::default());
+        }
+        let rows = Replay::open(self, &Selection::default()).await?;
+        Ok(RecordDecoder::new(&self.avro).with_changes(&rows.changes))
+    }
+}
+
 /// Returns the latest `limit` records of this connector in these topics, newest first.
 pub(super) async fn read_latest(
     config: &Settings,
+    decoder: RecordDecoder,
     topics: &[String],
     limit: usize,
 ) -> Result<Vec<TracedRecord>, Failure> {
@@ -46,6 +60,7 @@ pub(super) async fn read_latest(
             ..Trace::default()
         },
         connector: connector_name(config),
+        decoder,
         limit,
         counts: HashMap::new(),
     };
@@ -67,7 +82,7 @@ impl Collector {
     fn visit(&mut self, record: &ConsumedRecord<'_>) -> ControlFlow<()> {
         let partition = (record.topic().to_owned(), record.partition());
         *self.counts.entry(partition).or_default() += 1;
-        let decoder = &mut RecordDecoder::default();
+        let decoder = &mut self.decoder;
         if let Some(evidence) = Evidence::of_record(record, &self.connector, decoder) {
             self.trace.add(record, &evidence, decoder);
         }

@@ -3,8 +3,11 @@
 use std::collections::{HashMap, HashSet};
 
 use super::Counts;
+use super::entry::{Flag, RowEntry};
 use super::proof::{Digest, Evidence, RecordOrigin};
+use crate::relay::event::ChangeRecord;
 use crate::relay::event::ids::IdHash;
+use crate::translate::Operation;
 
 /// The maximum number of stray records whose ids are kept.
 const MAX_STRAYS: usize = 10_000;
@@ -39,41 +42,6 @@ impl Shard {
     }
 }
 
-/// A row. The fields of its digest are inlined, so that the others fit into the padding.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct RowEntry {
-    id: IdHash,
-    content: u32,
-    records: u8,
-    is_pending: bool,
-    has_dead_letter: bool,
-    has_stray: bool,
-}
-
-impl RowEntry {
-    pub(super) fn new(Digest { id, content }: Digest) -> Self {
-        Self {
-            id,
-            content,
-            records: 0,
-            is_pending: false,
-            has_dead_letter: false,
-            has_stray: false,
-        }
-    }
-
-    pub(super) fn digest(&self) -> Digest {
-        Digest {
-            id: self.id,
-            content: self.content,
-        }
-    }
-
-    fn is_absent(&self) -> bool {
-        self.records == 0 && !self.is_pending
-    }
-}
-
 /// What the topics contain in place of a row's record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NearMatch {
@@ -82,6 +50,24 @@ pub(super) enum NearMatch {
     OtherContent,
     /// Fewer records or dead letters than there are rows that they could belong to.
     TooFew,
+    /// An update of the row.
+    Updated,
+    /// The insert and the delete of a row with its key.
+    Deleted,
+}
+
+impl NearMatch {
+    fn of(row: &RowEntry) -> Self {
+        if row.has(Flag::Stray) || row.has(Flag::OtherValues) {
+            Self::OtherContent
+        } else if row.has(Flag::Updated) {
+            Self::Updated
+        } else if row.has(Flag::Withdrawn) {
+            Self::Deleted
+        } else {
+            Self::None
+        }
+    }
 }
 
 impl Ledger {
@@ -113,12 +99,71 @@ impl Ledger {
         rest.get_mut(..count).unwrap_or_default()
     }
 
+    /// Unlike [`Self::rows_with_id`], this stays fast if many rows share an id.
+    fn rows_with_digest(&mut self, digest: Digest) -> &mut [RowEntry] {
+        let start = self.entries.partition_point(|row| row.digest() < digest);
+        let rest = self.entries.get_mut(start..).unwrap_or_default();
+        let count = rest.iter().take_while(|row| row.digest() == digest).count();
+        rest.get_mut(..count).unwrap_or_default()
+    }
+
+    /// Applies the record of an unrouted table. The records of a row must come in their order.
+    fn add_change(&mut self, digest: Digest, change: &ChangeRecord) {
+        let rows = self.rows_with_digest(digest);
+        if rows.is_empty() {
+            self.records_without_row += u64::from(self.shard.contains(digest.id));
+            return;
+        }
+
+        let rows = rows.iter_mut().filter(|row| !row.has(Flag::Settled));
+        match change.operation {
+            Operation::Insert => {
+                let matching_rows = rows.filter_map(|row| row.on_insert(change).then_some(row));
+                if let Some(row) = matching_rows.min_by_key(|row| row.records) {
+                    row.records = row.records.saturating_add(1);
+                }
+            }
+            Operation::Update => rows.for_each(|row| row.on_update(change)),
+            // It may be the delete of another table's row.
+            Operation::Delete if change.needs_values => {}
+            Operation::Delete => rows.for_each(RowEntry::on_delete),
+        }
+    }
+
+    /// Announces that older records follow, which must not undo an insert or a delete.
+    pub(super) fn settle(&mut self) {
+        for row in &mut self.entries {
+            row.set(Flag::Settled, row.records > 0 || row.has(Flag::Deleted));
+        }
+    }
+
+    /// Like [`Self::add_pending`], for the record of an unrouted table.
+    pub(super) fn add_pending_change(&mut self, digest: Digest, change: &ChangeRecord) -> bool {
+        let mut rows = self.rows_with_digest(digest).iter_mut();
+        let Some(row) = rows.find(|row| row.is_absent() && row.accepts(change)) else {
+            return false;
+        };
+
+        match change.operation {
+            Operation::Insert => row.set(Flag::Pending, true),
+            Operation::Update => row.set(Flag::Updated, true),
+            Operation::Delete => {}
+        }
+        !row.is_absent()
+    }
+
     /// Credits a record to at most one row.
     pub(super) fn add_record(&mut self, evidence: Option<&Evidence<'_>>) {
         let Some(evidence) = evidence else {
             self.records_without_id += u64::from(self.shard.index == 0);
             return;
         };
+        if let Some(change) = &evidence.change
+            && evidence.origin != RecordOrigin::Other
+        {
+            return self.add_change(evidence.digest, change);
+        }
+
         let Digest { id, content } = evidence.digest;
         let rows = self.rows_with_id(id);
         if rows.is_empty() || evidence.origin == RecordOrigin::Other {
@@ -126,7 +171,8 @@ impl Ledger {
             return;
         }
         if evidence.is_dead_letter {
-            rows.iter_mut().for_each(|row| row.has_dead_letter = true);
+            rows.iter_mut()
+                .for_each(|row| row.set(Flag::DeadLetter, true));
             return;
         }
         let matching_rows = rows.iter_mut().filter(|row| row.content == content);
@@ -134,7 +180,7 @@ impl Ledger {
             row.records = row.records.saturating_add(1);
             return;
         }
-        rows.iter_mut().for_each(|row| row.has_stray = true);
+        rows.iter_mut().for_each(|row| row.set(Flag::Stray, true));
         if self.strays.len() < MAX_STRAYS {
             let id = String::from_utf8_lossy(&evidence.id).into_owned();
             self.strays.insert(evidence.digest, id);
@@ -151,7 +197,7 @@ impl Ledger {
             row.is_absent() && (is_only_row || content.is_none_or(|hash| hash == row.content))
         };
         let row = rows.iter_mut().find(is_match);
-        row.map(|row| row.is_pending = true).is_some()
+        row.map(|row| row.set(Flag::Pending, true)).is_some()
     }
 
     /// Returns the number of rows that are neither proven nor pending.
@@ -160,13 +206,14 @@ impl Ledger {
     }
 
     pub(super) fn is_proven(&mut self, digest: Digest) -> bool {
-        let mut rows = self.rows_with_id(digest.id).iter();
-        rows.any(|row| row.content == digest.content && row.records > 0)
+        let mut rows = self.rows_with_digest(digest).iter();
+        rows.any(|row| row.records > 0)
     }
 
     pub(super) fn is_absent(&mut self, digest: Digest) -> bool {
-        let mut rows = self.rows_with_id(digest.id).iter();
-        rows.any(|row| row.content == digest.content && row.is_absent())
+        self.rows_with_digest(digest)
+            .iter()
+            .any(RowEntry::is_absent)
     }
 
     pub(super) fn is_stray(&self, digest: Digest) -> bool {
@@ -176,7 +223,7 @@ impl Ledger {
     /// Returns the ids of the stray records that cast doubt on an absent row.
     pub(super) fn stray_ids(&self) -> Vec<String> {
         let rows = self.entries.iter();
-        let rows = rows.filter(|row| row.has_stray && row.is_absent());
+        let rows = rows.filter(|row| row.has(Flag::Stray) && row.is_absent());
         let ids: HashSet<IdHash> = rows.take(MAX_STRAYS).map(|row| row.id).collect();
         let strays = self.strays.iter();
         let strays = strays.filter(|(digest, _)| ids.contains(&digest.id));
@@ -192,7 +239,7 @@ impl Ledger {
         let strays = strays.filter(|digest| !other_rows.contains(digest));
         let ids: HashSet<IdHash> = strays.map(|digest| digest.id).collect();
         for row in &mut self.entries {
-            row.has_stray &= ids.contains(&row.id);
+            row.set(Flag::Stray, row.has(Flag::Stray) && ids.contains(&row.id));
         }
     }
 
@@ -205,13 +252,13 @@ impl Ledger {
             for twins in rows.chunk_by(|a, b| a.content == b.content) {
                 // It is not known which of several identical rows a record belongs to.
                 if let Some(row) = twins.iter().find(|row| row.is_absent())
-                    && !(row.has_dead_letter && absent_count == 1)
+                    && !(row.has(Flag::DeadLetter) && absent_count == 1)
                 {
                     let is_shared = twins.iter().any(|row| !row.is_absent());
-                    let near_match = match row.has_stray {
-                        _ if is_shared || row.has_dead_letter => NearMatch::TooFew,
-                        true => NearMatch::OtherContent,
-                        false => NearMatch::None,
+                    let near_match = if is_shared || row.has(Flag::DeadLetter) {
+                        NearMatch::TooFew
+                    } else {
+                        NearMatch::of(row)
                     };
                     absent.insert(row.digest(), near_match);
                     continue;
@@ -219,7 +266,7 @@ impl Ledger {
                 for row in twins {
                     counts.delivered += u64::from(row.records > 0);
                     counts.repeated += u64::from(row.records > 1);
-                    counts.waiting += u64::from(row.records == 0 && row.is_pending);
+                    counts.waiting += u64::from(row.records == 0 && row.has(Flag::Pending));
                     counts.dead_letters += u64::from(row.is_absent());
                 }
             }
@@ -239,11 +286,12 @@ mod tests {
 
     /// A record is `id=value`, followed by `!` for a dead letter or `?` for another connector's.
     fn ledger(rows: &[&str], records: &[&str]) -> Ledger {
-        let entries = rows.iter().map(|row| RowEntry::new(digest(row)));
+        let entries = rows.iter().map(|row| RowEntry::new(digest(row), None));
         let mut ledger = Ledger::new(entries.collect(), Shard::ALL);
         for record in records {
             ledger.add_record(Some(&Evidence {
                 parts: [None, None],
+                change: None,
                 id: record.split('=').next().unwrap().as_bytes().into(),
                 digest: digest(record.trim_end_matches(['!', '?'])),
                 is_dead_letter: record.ends_with('!'),
@@ -280,6 +328,59 @@ mod tests {
             let (counts, absent) = close(ledger(rows, records));
             let result = (counts.delivered, absent.get(&digest("1=a")).copied());
             assert_eq!(result, (delivered, near_match), "{rows:?} {records:?}");
+        }
+    }
+
+    /// A history has the changes of one key. `C` and `U` have other values than the row, the records after
+    /// `|` are older than those before it, and those after `.` are pending.
+    #[test]
+    fn only_an_insert_that_no_delete_follows_proves_a_key() {
+        let change = |letter: char| ChangeRecord {
+            operation: match letter {
+                'c' | 'C' => Operation::Insert,
+                'u' | 'U' => Operation::Update,
+                _ => Operation::Delete,
+            },
+            id: None,
+            row: 0,
+            values: 2 + u64::from(letter.is_uppercase()),
+            needs_values: false,
+            key: None,
+            is_own: None,
+        };
+        let row = Digest::of_change(b"1", &change('c'));
+
+        for (history, compares_values, expected) in [
+            ("CU", false, None),
+            ("cddc", false, None),
+            ("c|cdd", false, None),
+            ("u|c", false, None),
+            ("cd.c", false, None),
+            ("dd", false, Some(NearMatch::None)),
+            ("d|c", false, Some(NearMatch::None)),
+            (".d", false, Some(NearMatch::None)),
+            ("u", false, Some(NearMatch::Updated)),
+            (".u", false, Some(NearMatch::Updated)),
+            ("cudd", false, Some(NearMatch::Deleted)),
+            ("Cc", true, None),
+            ("Cu", true, None),
+            ("CU", true, Some(NearMatch::OtherContent)),
+            ("Cd", true, Some(NearMatch::None)),
+        ] {
+            let entry = RowEntry::new(row, compares_values.then_some(&change('c')));
+            let mut ledger = Ledger::new(vec![entry], Shard::ALL);
+
+            let (delivered, pending) = history.split_once('.').unwrap_or((history, ""));
+            for letter in delivered.chars() {
+                match letter {
+                    '|' => ledger.settle(),
+                    letter => ledger.add_change(row, &change(letter)),
+                }
+            }
+            for letter in pending.chars() {
+                ledger.add_pending_change(row, &change(letter));
+            }
+            assert_eq!(close(ledger).1.get(&row).copied(), expected, "{history}");
         }
     }
 

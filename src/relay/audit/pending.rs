@@ -12,10 +12,12 @@ use super::verdict::Assumptions;
 use crate::clock;
 use crate::config::PostgresSettings;
 use crate::convert;
+use crate::model::key_id::NO_ID;
 use crate::model::{ErrorChain, Lsn, scale_interval};
 use crate::relay::changes::ChangeConfig;
 use crate::relay::changes::PositionSnapshot;
 use crate::relay::error::Failure;
+use crate::relay::event::RecordDecoder;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::relay::poll::PolledOutboxes;
 use crate::relay::replay::{Replay, StoredEvents};
@@ -23,6 +25,7 @@ use crate::relay::wal::{PendingEvent, peek_copy};
 use crate::source::poll::{Backlog, DeadSelection};
 use crate::source::postgres::{Database, SlotCopy};
 use crate::source::table::StoredRow;
+use crate::translate::Operation;
 
 /// The time that an active slot is given to catch up, which makes a copy unnecessary.
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
@@ -107,7 +110,10 @@ impl<'c> Bookmark<'c> {
         match self {
             _ if ledger.absent_count() == 0 => Ok(()),
             Self::Passed | Self::Unknown => Ok(()),
-            Self::Slot(config, slot, end) => Box::pin(read_slot(config, *slot, end, ledger)).await,
+            Self::Slot(config, slot, end) => {
+                let decoder = rows.comparison().decoder();
+                Box::pin(read_slot(config, *slot, end, decoder, ledger)).await
+            }
             Self::Changes(snapshot) => {
                 Box::pin(read_changes(
                     *snapshot,
@@ -125,27 +131,51 @@ async fn read_slot(
     config: &PostgresSettings,
     (database, copy): (Database, SlotCopy),
     end: Lsn,
+    mut decoder: RecordDecoder,
     ledger: &mut Ledger,
 ) -> Result<(), Failure> {
     let mut remaining = ledger.absent_count();
     let mut on_event = |event: PendingEvent| {
-        let id = event.id.as_bytes();
-        let content = event.record.ok().map(|record| {
-            Digest::new(
-                id,
-                &record.topic,
-                record.key.as_deref(),
-                record.value.as_deref(),
-            )
-            .content
-        });
-        remaining -= usize::from(ledger.add_pending(IdHash::new(id), content));
+        remaining -= usize::from(add_pending(&event, &mut decoder, ledger));
         match remaining {
             0 => ControlFlow::Break(()),
             _ => ControlFlow::Continue(()),
         }
     };
-    peek_copy(config, database, copy, end, &mut on_event).await
+    peek_copy(config, database, copy, end, &mut on_event).await?;
+    decoder.check()
+}
+
+/// Credits a pending event to a row, and returns whether there was one.
+fn add_pending(event: &PendingEvent, decoder: &mut RecordDecoder, ledger: &mut Ledger) -> bool {
+    let id = event.id.as_bytes();
+    let is_insert = event
+        .operation
+        .is_none_or(|operation| operation == Operation::Insert);
+    let Ok(record) = &event.record else {
+        return is_insert && ledger.add_pending(IdHash::new(id), None);
+    };
+
+    let parts @ [key, value] = [record.key.as_deref(), record.value.as_deref()];
+    let headers = || {
+        record
+            .headers
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_deref()))
+    };
+    if event.operation.is_some()
+        && let Some(change) = decoder.read_change(&record.topic, parts, headers)
+    {
+        // Without a key in the record, a row that was updated since is recognised only by the event's id.
+        let is_new_row = change.id.is_none() && is_insert;
+        return ledger.add_pending_change(Digest::of_change(id, &change), &change)
+            || is_new_row
+                && event.id != NO_ID
+                && ledger.add_pending(IdHash::new(id), Some(change.row as u32));
+    }
+
+    let digest = Digest::new(id, &record.topic, key, value);
+    is_insert && ledger.add_pending(digest.id, Some(digest.content))
 }
 
 async fn read_changes(
@@ -183,7 +213,7 @@ async fn read_changes(
     };
     for table in &rows.tables {
         if let Some(time) = &table.time_column {
-            let columns = [id_column(&mut rows.translator, table)?, time];
+            let columns = [&*id_column(&mut rows.translator, table)?, time];
             let reader = &rows.reader;
             reader
                 .visit(&table.table, &columns, &table.selection, &mut on_row)
@@ -233,7 +263,7 @@ pub(super) async fn dead_rows(
         Ok(())
     };
     for table in rows.tables.iter().filter(|_| dead.len() > 0) {
-        let columns = [id_column(&mut rows.translator, table)?];
+        let columns = [&*id_column(&mut rows.translator, table)?];
         let reader = &rows.reader;
         reader
             .visit(&table.table, &columns, &table.selection, &mut on_row)

@@ -18,7 +18,8 @@ impl Audit {
         }
 
         let topics = Vec::from_iter(self.topics.keys().cloned());
-        let records = read_latest(config, &topics, SAMPLE_RECORDS).await?;
+        let decoder = Box::pin(config.id_decoder()).await?;
+        let records = read_latest(config, decoder, &topics, SAMPLE_RECORDS).await?;
         if records.is_empty() {
             return Ok(false);
         }

@@ -4,6 +4,9 @@
 //! and cleanup all use this definition. Avro keys and values are compared as decoded values, so a
 //! record whose schema is unknown proves nothing. Except in cleanup, a value with `now()` or `uuid()` is
 //! not compared.
+//!
+//! Without the router, a record proves a row if it is the insert of that table and primary key. Cleanup
+//! compares all columns too.
 
 use std::borrow::Cow;
 use std::hash::{BuildHasher, Hash};
@@ -13,10 +16,11 @@ use foldhash::quality::FixedState;
 use crate::config::{ContextHeaders, Settings};
 use crate::model::Record;
 use crate::relay::delivery::DEAD_LETTER_ID;
-use crate::relay::event::RecordDecoder;
 use crate::relay::event::ids::{IdHash, decode_id};
+use crate::relay::event::{ChangeRecord, RecordDecoder};
 use crate::router::ID_HEADER;
 use crate::sink::ConsumedRecord;
+use crate::translate::Operation;
 
 /// The hashes by which a row and its record are compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -39,6 +43,22 @@ impl Digest {
         Self::new(id, record.topic, record.key, record.value)
     }
 
+    /// Returns the digest of an unrouted table's row, which all of its changes share.
+    pub(super) fn of_change(id: &[u8], change: &ChangeRecord) -> Self {
+        Self {
+            id: IdHash::new(id),
+            content: change.row as u32,
+        }
+    }
+
+    /// Like [`Self::of_change`], but it also depends on the row's values.
+    pub(in crate::relay) fn of_values(id: &[u8], change: &ChangeRecord) -> Self {
+        Self {
+            id: IdHash::new(id),
+            content: change.values as u32,
+        }
+    }
+
     /// Returns the digest of a row that produces no record. Only a dead letter can account for it.
     pub(super) fn of_unsendable_row(id: &[u8]) -> Self {
         Self::new(id, "", None, None)
@@ -55,6 +75,18 @@ pub(in crate::relay) enum RecordOrigin {
     Other,
 }
 
+impl RecordOrigin {
+    /// `is_own` says whether the connector that the record names is this one.
+    fn of(id: &[u8], is_own: Option<bool>) -> Self {
+        match is_own {
+            _ if is_uuid(id) => Self::Own,
+            Some(true) => Self::Own,
+            Some(false) => Self::Other,
+            None => Self::Unnamed,
+        }
+    }
+}
+
 /// What a record says about an event.
 pub(in crate::relay) struct Evidence<'r> {
     pub(in crate::relay) id: Cow<'r, [u8]>,
@@ -63,6 +95,8 @@ pub(in crate::relay) struct Evidence<'r> {
     pub(in crate::relay) parts: [Option<Cow<'r, [u8]>>; 2],
     pub(in crate::relay) is_dead_letter: bool,
     pub(in crate::relay) origin: RecordOrigin,
+    /// Set if the record is from an unrouted table.
+    pub(in crate::relay) change: Option<ChangeRecord>,
 }
 
 impl<'r> Evidence<'r> {
@@ -82,14 +116,17 @@ impl<'r> Evidence<'r> {
                 _ => {}
             }
         }
-        let id = dead_letter_id.map(Cow::Borrowed).or(id.map(decode_id))?;
-        let origin = match sender {
-            _ if is_uuid(&id) => RecordOrigin::Own,
-            Some(sender) if *decode_id(sender) == *connector.as_bytes() => RecordOrigin::Own,
-            Some(_) => RecordOrigin::Other,
-            None => RecordOrigin::Unnamed,
-        };
+        let is_own = sender.map(|sender| *decode_id(sender) == *connector.as_bytes());
+
         let parts = [record.key(), record.value()];
+        if dead_letter_id.is_none()
+            && let Some(change) = decoder.read_change(record.topic(), parts, || record.headers())
+        {
+            return Self::of_change(change, is_own);
+        }
+
+        let id = dead_letter_id.map(Cow::Borrowed).or(id.map(decode_id))?;
+        let origin = RecordOrigin::of(&id, is_own);
         let [key, value] = match dead_letter_id.is_some() {
             true => parts.map(|part| part.map(Cow::Borrowed)),
             false => decoder.decode(parts, || record.headers()),
@@ -100,12 +137,30 @@ impl<'r> Evidence<'r> {
             id,
             is_dead_letter: dead_letter_id.is_some(),
             origin,
+            change: None,
         })
+    }
+
+    fn of_change(mut change: ChangeRecord, is_own: Option<bool>) -> Option<Self> {
+        let id = change.id.take()?;
+        Some(Self {
+            digest: Digest::of_change(&id, &change),
+            parts: [change.key.take().map(Cow::Owned), None],
+            is_dead_letter: false,
+            origin: RecordOrigin::of(&id, is_own.or(change.is_own)),
+            id: id.into(),
+            change: Some(change),
+        })
+    }
+
+    pub(in crate::relay) fn operation(&self) -> Operation {
+        let change = self.change.as_ref();
+        change.map_or(Operation::Insert, |change| change.operation)
     }
 
     /// Returns whether the id can be that of a row. `has_row_ids` says so for the `id` header.
     pub(super) const fn names_row(&self, has_row_ids: bool) -> bool {
-        has_row_ids || self.is_dead_letter
+        has_row_ids || self.is_dead_letter || self.change.is_some()
     }
 }
 

@@ -3,22 +3,25 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use super::ledger::{Ledger, RowEntry, Shard};
-use super::proof::Digest;
+use super::entry::RowEntry;
+use super::ledger::{Ledger, Shard};
+use super::proof::{Digest, is_uuid};
 use super::verdict::Assumptions;
 use super::{CLOCK_SKEW_MS, MAX_ROWS, TIME_ZONE_MS, unix_millis};
 use crate::clock;
 use crate::convert;
-use crate::model::{Record, Relation, TypeOid, Value};
+use crate::model::{Record, Relation, TypeOid, Value, key_id};
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::ids::IdHash;
 use crate::relay::event::scan::RowScan;
-use crate::relay::event::{ValueForm, event_from_row, selected, unsent};
+use crate::relay::event::{
+    ChangeReader, ChangeRecord, ValueForm, event_from_row, selected, unsent,
+};
 use crate::relay::replay::{Replay, SelectedRows};
 use crate::router::ID_HEADER;
 use crate::source::table::{RowSelection, StoredRow};
 use crate::translate::avro::Form;
-use crate::translate::{Event, EventTranslator, Position, TranslationFailure};
+use crate::translate::{Event, EventTranslator, Operation, Position, TranslationFailure};
 
 /// A row and its record.
 pub(super) struct AuditedRow<'r> {
@@ -31,6 +34,9 @@ pub(super) struct AuditedRow<'r> {
     pub(super) written: Option<&'r str>,
     time_type: Option<TypeOid>,
     pub(super) output: RowOutput<'r>,
+    is_unrouted: bool,
+    /// What the record of an unrouted row says when it is read back.
+    pub(super) change: Option<ChangeRecord>,
 }
 
 pub(super) enum RowOutput<'r> {
@@ -42,6 +48,18 @@ pub(super) enum RowOutput<'r> {
 }
 
 impl AuditedRow<'_> {
+    /// Returns whether the row's record would be taken for something else, such as a tombstone.
+    pub(super) fn is_unrecognisable(&self) -> bool {
+        let is_own_insert = |change: &ChangeRecord| {
+            let id = change.id.as_deref();
+            change.operation == Operation::Insert
+                && id.is_none_or(|id| IdHash::new(id) == self.digest.id)
+        };
+        self.is_unrouted
+            && matches!(self.output, RowOutput::Record(_))
+            && !self.change.as_ref().is_some_and(is_own_insert)
+    }
+
     /// Returns the earliest time at which the row can have been written according to its time
     /// column, in Unix milliseconds.
     pub(super) fn earliest_time(&self) -> Option<i64> {
@@ -90,7 +108,8 @@ pub(super) async fn for_each_row(
         let tables = [(&table.table, &selection)].into_iter();
         let mut scan = RowScan::new(&*rows.reader, tables, rows.config.delivery);
         while let Some(row) = scan.next(translator).await? {
-            if visit_event(translator, table, &row.event()?, &mut visit)?.is_break() {
+            if visit_event(translator, &rows.changes, table, &row.event()?, &mut visit)?.is_break()
+            {
                 rows.reader.close().await?;
                 break;
             }
@@ -118,7 +137,7 @@ pub(super) async fn for_all_rows(
         let mut on_row = |row: &StoredRow| {
             if outcome.is_ok() {
                 let event = event_from_row(relation.id, row)?;
-                outcome = visit_event(translator, table, &event, &mut visit);
+                outcome = visit_event(translator, &rows.changes, table, &event, &mut visit);
             }
             Ok(())
         };
@@ -135,15 +154,23 @@ pub(super) async fn for_all_rows(
 /// Translates an event, and passes the result to `visit`.
 fn visit_event<T>(
     translator: &mut EventTranslator,
+    changes: &ChangeReader,
     table: &SelectedRows,
     event: &Event<'_>,
     visit: &mut impl FnMut(AuditedRow<'_>) -> T,
 ) -> Result<T, Failure> {
-    let id = translator.row_id(event).unwrap_or_default();
+    let id = &*translator.row_id(event).unwrap_or_default();
+    let is_unrouted = translator.is_unrouted(event);
     let row_hash = IdHash::of_row(translator, event);
     let mut columns = table.table.relation.columns.iter().enumerate();
     let time_column = columns.find(|(_, column)| table.time_column.as_ref() == Some(&column.name));
-    let mut visit = |digest, output: RowOutput<'_>| {
+    let mut visit = |output: RowOutput<'_>| {
+        let (digest, change) = match &output {
+            RowOutput::Record(record) => {
+                read_own_record(id, record, is_unrouted.then_some(changes))
+            }
+            RowOutput::Excluded | RowOutput::Unsendable(_) => (Digest::of_unsendable_row(id), None),
+        };
         visit(AuditedRow {
             table,
             id,
@@ -152,21 +179,33 @@ fn visit_event<T>(
             written: time_column.and_then(|(index, _)| text(event, index)),
             time_type: time_column.map(|(_, column)| column.type_oid),
             output,
+            is_unrouted,
+            change,
         })
     };
     let result = with_record(translator, event, |record| match record {
-        Some(record) => visit(Digest::of_row(id, &record), RowOutput::Record(record)),
-        None => visit(Digest::of_unsendable_row(id), RowOutput::Excluded),
+        Some(record) => visit(RowOutput::Record(record)),
+        None => visit(RowOutput::Excluded),
     });
     let error = match result? {
         Ok(visited) => return Ok(visited),
         Err(error) => error,
     };
     let reason = describe_rejection(translator, event, error)?;
-    Ok(visit(
-        Digest::of_unsendable_row(id),
-        RowOutput::Unsendable(reason),
-    ))
+    Ok(visit(RowOutput::Unsendable(reason)))
+}
+
+/// Returns a row's digest. `changes` is given if its table is unrouted.
+fn read_own_record(
+    id: &[u8],
+    record: &Record<'_>,
+    changes: Option<&ChangeReader>,
+) -> (Digest, Option<ChangeRecord>) {
+    match changes.and_then(|changes| changes.read(record)) {
+        Some(change) => (Digest::of_change(id, &change), Some(change)),
+        None if changes.is_some() => (Digest::of_unsendable_row(id), None),
+        None => (Digest::of_row(id, record), None),
+    }
 }
 
 /// Passes an event's record to `visit`, or `None` if the configuration drops it. The outer error
@@ -216,10 +255,15 @@ fn describe_rejection(
 }
 
 /// Returns an event's digest, or `None` if the configuration drops it.
-pub(super) fn digest_of(translator: &mut EventTranslator, event: &Event<'_>) -> Option<Digest> {
-    let id = translator.row_id(event).unwrap_or_default();
+pub(super) fn digest_of(
+    translator: &mut EventTranslator,
+    changes: &ChangeReader,
+    event: &Event<'_>,
+) -> Option<Digest> {
+    let id = &*translator.row_id(event).unwrap_or_default();
+    let changes = translator.is_unrouted(event).then_some(changes);
     match with_record(translator, event, |record| {
-        Some(Digest::of_row(id, &record?))
+        Some(read_own_record(id, &record?, changes).0)
     }) {
         Ok(Ok(digest)) => digest,
         _ => Some(Digest::of_unsendable_row(id)),
@@ -237,7 +281,7 @@ pub(super) struct RowSummary {
     pub(super) has_untimed_rows: bool,
     /// Whether a time column has a value in the future, and therefore is not the time of writing.
     pub(super) has_future_rows: bool,
-    /// A topic whose records have no id header, so that only their content can be matched.
+    /// A topic whose records show no id, so that only their content can be matched.
     pub(super) topic_without_ids: Option<String>,
     /// The rows that can be judged missing, if the audit seeks only losses.
     pub(super) new_rows: Vec<Digest>,
@@ -258,6 +302,12 @@ pub(super) async fn survey(
             RowOutput::Excluded => {
                 survey.excluded += 1;
                 return;
+            }
+            RowOutput::Record(record) if row.is_unrouted => {
+                survey.topics.insert(record.topic.to_owned());
+                if row.change.as_ref().is_none_or(|change| change.id.is_none()) {
+                    survey.topic_without_ids = Some(record.topic.to_owned());
+                }
             }
             RowOutput::Record(record) if !survey.topics.contains(record.topic) => {
                 survey.topics.insert(record.topic.to_owned());
@@ -284,7 +334,13 @@ pub(super) async fn survey(
             entries.retain(|entry: &RowEntry| shard.contains(entry.digest().id));
         }
         if shard.contains(row.digest.id) {
-            entries.push(RowEntry::new(row.digest));
+            let may_reuse_key = |change: &&ChangeRecord| {
+                change.needs_values || assumptions.are_rows_unchanged && !is_uuid(row.id)
+            };
+            entries.push(RowEntry::new(
+                row.digest,
+                row.change.as_ref().filter(may_reuse_key),
+            ));
         }
     })
     .await?;
@@ -299,34 +355,29 @@ pub(super) fn has_row_ids(rows: &Replay) -> bool {
     rows.config.router.message().sends_id_column() && !is_ambiguous
 }
 
-/// Returns the name of a table's id column.
+/// Returns the name of a table's id column, or of its [composite ID](key_id::column_name).
 ///
 /// # Errors
 /// Fails if the id header does not contain the column's text, so that the two cannot be compared.
-pub(in crate::relay) fn id_column<'t>(
+pub(in crate::relay) fn id_column(
     translator: &mut EventTranslator,
-    table: &'t SelectedRows,
-) -> Result<&'t str, Failure> {
+    table: &SelectedRows,
+) -> Result<String, Failure> {
     let relation: &Relation = &table.table.relation;
     translator.register_relation(relation, &table.table.facts)?;
+    if let Some(name) = translator.key_id_column(relation) {
+        return Ok(name);
+    }
+
     let plan = translator.plan(relation.id);
     let Some(id) = plan.and_then(|plan| relation.columns.get(plan.id_column())) else {
         let message = format!("{} is not an outbox table", relation.table);
         return Err(Failure::Unusable(message));
     };
-    let comparable_types = [
-        TypeOid::UUID,
-        TypeOid::TEXT,
-        TypeOid::VARCHAR,
-        TypeOid::BPCHAR,
-        TypeOid::INT2,
-        TypeOid::INT4,
-        TypeOid::INT8,
-    ];
     let reason = match (id.type_oid, id.type_modifier) {
-        (TypeOid::BYTEA, 16) if translator.sends_binary_ids() => return Ok(&id.name),
+        (TypeOid::BYTEA, 16) if translator.sends_binary_ids() => return Ok(id.name.clone()),
         (TypeOid::BYTEA, 16) => "is binary, and header.converter does not send its content",
-        (oid, _) if comparable_types.contains(&oid) || oid.is_user_defined() => return Ok(&id.name),
+        (oid, _) if key_id::is_comparable(oid) => return Ok(id.name.clone()),
         _ => "is not a UUID, text or an integer",
     };
     Err(Failure::Unusable(format!(

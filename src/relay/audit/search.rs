@@ -79,7 +79,7 @@ impl Search {
     ) -> Result<Self, Failure> {
         let mut search = Self {
             trace,
-            comparison: RecordComparison::of(&rows.translator),
+            comparison: rows.comparison(),
             has_row_ids: has_row_ids(rows),
             ..Self::default()
         };
@@ -161,6 +161,7 @@ impl Search {
                 self.omission = Some(Omission::OlderRows);
                 return Ok(ledger);
             }
+            ledger.settle();
             ledger = self.read(config, ledger, window(None, since)).await?;
             self.has_early_records |= ledger.absent_count() < absent_count;
             if self.is_exhausted() {
@@ -189,8 +190,13 @@ impl Search {
     ) -> Result<(), Failure> {
         // Matching by content takes more memory than the limits allow for.
         if let (Some(topic), Some(_)) = (&self.survey.topic_without_ids, assumptions.limits) {
+            let id = if config.has_unrouted() {
+                "primary key"
+            } else {
+                "header 'id' with the row's id"
+            };
             let message = format!(
-                "{topic} cannot be audited automatically, because its records have no header 'id' with the row's id"
+                "{topic} cannot be audited automatically, because its records have no {id}"
             );
             return Err(Failure::Unusable(message));
         }

@@ -97,7 +97,7 @@ pub(super) async fn read_polled_rows(
             continue;
         };
         let name = table.table.name();
-        let id = id_column(&mut rows.translator, table)?;
+        let id = &*id_column(&mut rows.translator, table)?;
 
         // Returns the value of an optional column by each row's ID.
         let read = async |column: Option<&str>, selection: &RowSelection| {

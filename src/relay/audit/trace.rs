@@ -6,6 +6,7 @@ use super::proof::{Digest, Evidence, RecordOrigin};
 use crate::relay::event::RecordDecoder;
 use crate::relay::event::ids::{IdSet, decode_id};
 use crate::sink::ConsumedRecord;
+use crate::translate::Operation;
 use crate::translate::avro::readable_text;
 
 /// The maximum number of events that can be traced at once.
@@ -32,6 +33,8 @@ pub(super) struct TracedRecord {
     pub(super) id: String,
     pub(super) digest: Digest,
     pub(super) place: Place,
+    /// Whether a delete of its key has followed, so that it proves no row that exists.
+    pub(super) is_deleted: bool,
 }
 
 /// The records to look for, and those that were found.
@@ -62,7 +65,18 @@ impl Trace {
         let is_wanted = self.matches_all
             || self.ids.contains(evidence.digest.id)
             || self.keys.iter().any(has_key);
-        if is_wanted && evidence.origin != RecordOrigin::Other && self.records.len() < MAX_EVENTS {
+        if !is_wanted || evidence.origin == RecordOrigin::Other {
+            return;
+        }
+
+        let mut change = evidence.change.iter();
+        if change.any(|change| change.operation == Operation::Delete && !change.needs_values) {
+            for earlier in &mut self.records {
+                earlier.is_deleted |= earlier.digest == evidence.digest
+                    && earlier.place.timestamp <= record.timestamp();
+            }
+        }
+        if evidence.operation() == Operation::Insert && self.records.len() < MAX_EVENTS {
             if let Some(values) = &mut self.values {
                 let location = (
                     record.topic().to_owned(),
@@ -77,6 +91,7 @@ impl Trace {
             self.records.push(TracedRecord {
                 id: String::from_utf8_lossy(&evidence.id).into_owned(),
                 digest: evidence.digest,
+                is_deleted: false,
                 place: Place {
                     topic: record.topic().to_owned(),
                     partition: record.partition(),

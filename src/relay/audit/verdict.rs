@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use super::CLOCK_SKEW_MS;
-use super::content::ContentMatches;
+use super::content::{ContentMatches, row_content};
 use super::ledger::NearMatch;
 use super::limits::AuditLimits;
 use super::proof::{Digest, is_uuid};
@@ -43,6 +43,7 @@ pub(super) enum Doubt {
     SharedId,
     WithoutId,
     FreshValue,
+    WithoutKey,
     Expired,
     Compacted,
     MayBeCompacted,
@@ -90,6 +91,10 @@ impl Doubt {
                 "now() or uuid() changes the value each time, and no id header identifies one row; only the \
                  consumers know whether they arrived"
             }
+            Self::WithoutKey => {
+                "the topic's records do not all show a primary key, and none has their values; an updated row \
+                 looks the same, so only the consumers know whether they arrived"
+            }
             Self::Expired => {
                 "their records may have been removed by the topic's retention; --since or --time-column can \
                  exclude rows that are that old, and otherwise only the consumers know"
@@ -119,6 +124,9 @@ pub(in crate::relay) struct Assumptions {
     pub(in crate::relay) streamed: IdSet,
     /// Whether every row that is not in `streamed` is known not to have been sent.
     pub(in crate::relay) is_rest_unsent: bool,
+    /// Whether no row has been updated. An insert with its key but other values is then that of an
+    /// earlier row, as after a sequence was reset.
+    pub(in crate::relay) are_rows_unchanged: bool,
     /// The checksum of a set of rows that is known not to have been sent.
     pub(in crate::relay) unsent_checksum: Option<u64>,
     /// Whether to continue without the topics if they cannot be read, other than temporarily.
@@ -191,10 +199,14 @@ impl Judge<'_> {
             None
         } else if !self.was_searched_for(row) || self.are_dead_letters_denied {
             Some(Doubt::Unreadable)
+        } else if row.is_unrecognisable() {
+            Some(Doubt::WithoutKey)
         } else if near_match == NearMatch::OtherContent {
             Some(Doubt::OtherContent)
         } else if let (RowOutput::Record(record), Some(topic)) = (&row.output, topic) {
             let earliest = self.earliest_time(row);
+            let content = row_content(row, record);
+            let has_similar = self.by_content.casts_doubt(record.topic, content, earliest);
             may_have_expired(
                 record,
                 earliest,
@@ -203,7 +215,7 @@ impl Judge<'_> {
                 self.partitioner,
             )
             .then_some(Doubt::Expired)
-            .or((self.by_content.casts_doubt(record, earliest)).then_some(Doubt::WithoutId))
+            .or(has_similar.then_some(Doubt::WithoutId))
         } else {
             None
         };
@@ -213,6 +225,9 @@ impl Judge<'_> {
             Some(_) if was_streamed => RowVerdict::Delivered,
             Some(Doubt::WithoutId) if self.by_content.is_value_ignored => {
                 RowVerdict::Unknown(Doubt::FreshValue)
+            }
+            Some(Doubt::WithoutId) if row.change.is_some() => {
+                RowVerdict::Unknown(Doubt::WithoutKey)
             }
             Some(doubt) => RowVerdict::Unknown(doubt),
         }

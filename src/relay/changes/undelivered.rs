@@ -61,7 +61,7 @@ impl<'c> PositionSnapshot<'c> {
         if let Some(source) = &self.snapshot {
             let rows = scan_snapshot(&**source, planner, |translator, event| {
                 if let Some(id) = translator.row_id(event) {
-                    visit(id, true);
+                    visit(&id, true);
                 }
                 Ok(ControlFlow::Continue(()))
             });
@@ -72,7 +72,7 @@ impl<'c> PositionSnapshot<'c> {
             if let ScanEntry::Event(event, at) = entry
                 && let Some(id) = translator.row_id(event)
             {
-                visit(id, !position.is_some_and(|it| it.covers(&at.transaction)));
+                visit(&id, !position.is_some_and(|it| it.covers(&at.transaction)));
             }
             Ok(ControlFlow::Continue(()))
         })

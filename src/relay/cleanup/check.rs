@@ -5,7 +5,9 @@ use postgres_protocol::escape::escape_identifier;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{TypeOid, advice, sql};
-use crate::source::postgres::{Database, SourceError, StreamFacts, quoted};
+use crate::relay::event::translation;
+use crate::source::postgres::{Database, OutboxFacts, SourceError, StreamFacts, quoted};
+use crate::translate::layout::RecordLayout;
 
 /// Checks for problems that prevent cleanup, and for other jobs that delete outbox rows.
 ///
@@ -41,6 +43,23 @@ pub(crate) async fn check_cleanup(
             continue;
         }
 
+        let layout = unrouted_layout(config, outbox);
+        if layout
+            .as_ref()
+            .is_some_and(|layout| layout.primary_key.is_empty())
+        {
+            findings.push(Finding::warning(
+                format!(
+                    "outboxd.cleanup.after will not delete rows from {table}: its records contain no primary key \
+                     with a UUID, text or integer column."
+                ),
+                advice("delete old rows with sql/cleanup.sql"),
+            ));
+            continue;
+        }
+        let names_connector = config.context_headers.is_some()
+            || layout.is_some_and(|layout| layout.has_source_topic || layout.connector.is_some());
+
         let mut columns = outbox.columns.iter().map(|column| &column.column);
         let router = config.router.with_detected_columns(&outbox.relation());
         let id_column = if config.source.tables.is_unrouted(table) {
@@ -56,7 +75,7 @@ pub(crate) async fn check_cleanup(
             TypeOid::NUMERIC,
         ];
         let has_numeric_ids = id.is_some_and(|id| number_types.contains(&id.type_oid));
-        if has_numeric_ids && config.context_headers.is_none() {
+        if has_numeric_ids && !names_connector {
             findings.push(Finding::warning(
                 format!(
                     "outboxd.cleanup.after will not delete rows from {table}: the event ids are numbers and the records \
@@ -116,4 +135,16 @@ pub(crate) async fn check_cleanup(
         }
     }
     Ok(findings)
+}
+
+/// Returns `None` for a routed table, and for one that another check reports as unusable.
+fn unrouted_layout(config: &PostgresSettings, outbox: &OutboxFacts) -> Option<RecordLayout> {
+    if !config.source.tables.is_unrouted(&outbox.table.name) {
+        return None;
+    }
+    let mut translator = translation::translator(config, "").ok()?;
+    translator
+        .register_relation(&outbox.relation(), &outbox.facts)
+        .ok()?;
+    translator.layout(outbox.table.id)
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
@@ -10,7 +11,7 @@ use super::survey::CleanupTable;
 use crate::model::RelationId;
 use crate::relay::audit::proof::{Digest, Evidence};
 use crate::relay::error::Failure;
-use crate::relay::event::{RecordDecoder, event_from_row, selected};
+use crate::relay::event::{ChangeReader, RecordDecoder, event_from_row, selected};
 use crate::sink::ConsumedRecord;
 use crate::source::postgres::{SlotSession, StoredRow, TupleVersion};
 use crate::translate::avro::{Form, UnresolvedSchema};
@@ -41,6 +42,7 @@ pub(super) struct Batcher {
 pub(super) struct Deleter<'a> {
     database: &'a dyn SlotSession,
     translator: &'a mut EventTranslator,
+    changes: Arc<ChangeReader>,
     pub(super) tables: &'a mut [CleanupTable],
     /// The time before which a record must have been delivered, in Unix milliseconds.
     pub(super) until: i64,
@@ -80,7 +82,10 @@ impl Batcher {
         {
             let ids = self.batch.ids_by_topic.entry(record.topic().to_owned());
             ids.or_default().insert(id.to_owned());
-            let fingerprint = RecordFingerprint::new(evidence.digest, record.headers());
+            let fingerprint = match &evidence.change {
+                Some(change) => RecordFingerprint::of_change(&evidence.id, change),
+                None => RecordFingerprint::new(evidence.digest, record.headers()),
+            };
             self.batch.fingerprints.push(fingerprint);
         }
         if self.batch.fingerprints.len() < DELETE_BATCH_ROWS {
@@ -104,9 +109,12 @@ impl<'a> Deleter<'a> {
         database: &'a dyn SlotSession,
         translator: &'a mut EventTranslator,
         tables: &'a mut [CleanupTable],
+        connector: &str,
         until: i64,
     ) -> Self {
+        let ids = Vec::from_iter(tables.iter().map(|table| table.outbox.table.id));
         Self {
+            changes: Arc::new(ChangeReader::new(translator, &ids, connector)),
             database,
             translator,
             tables,
@@ -117,7 +125,7 @@ impl<'a> Deleter<'a> {
 
     /// Creates a decoder for the records of the tables.
     pub(super) fn decoder(&self) -> RecordDecoder {
-        RecordDecoder::new(&self.translator.avro_in_use())
+        RecordDecoder::new(&self.translator.avro_in_use()).with_changes(&self.changes)
     }
 
     /// Deletes the rows whose delivery is verified by `records`, and returns their number.
@@ -186,7 +194,7 @@ impl<'a> Deleter<'a> {
         let mut candidates = Vec::new();
         for table in self.tables.iter() {
             // Rows written after the survey can route to any topic.
-            let has_all_topics = table.survey.covers(self.until);
+            let has_all_topics = table.has_all_topics(self.until);
             let ids: Vec<String> = records
                 .ids_by_topic
                 .iter()
@@ -200,6 +208,7 @@ impl<'a> Deleter<'a> {
                 let id = table.outbox.table.id;
                 candidates.extend(to_candidate(
                     self.translator,
+                    &self.changes,
                     records,
                     (id, version),
                     row,
@@ -217,6 +226,7 @@ impl<'a> Deleter<'a> {
 /// Translates a row. Returns `None` unless the batch has a record with its topic and id.
 fn to_candidate(
     translator: &mut EventTranslator,
+    changes: &ChangeReader,
     records: &RecordBatch,
     (table, version): (RelationId, TupleVersion),
     row: &StoredRow,
@@ -238,10 +248,15 @@ fn to_candidate(
     records.ids_by_topic.get(record.topic)?.get(&id)?;
     let headers = record.headers.iter();
     let headers = headers.map(|header| (header.name, header.value));
+    let fingerprint = match changes.read(&record) {
+        Some(change) => RecordFingerprint::of_change(id.as_bytes(), &change),
+        None => RecordFingerprint::new(Digest::of_row(id.as_bytes(), &record), headers),
+    };
+
     Some(Candidate {
         table,
         version,
         topic: record.topic.to_owned(),
-        fingerprint: RecordFingerprint::new(Digest::of_row(id.as_bytes(), &record), headers),
+        fingerprint,
     })
 }

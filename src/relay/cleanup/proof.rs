@@ -8,6 +8,8 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 use crate::relay::audit::proof::{Digest, Evidence, RecordOrigin};
+use crate::relay::event::ChangeRecord;
+use crate::translate::Operation;
 
 /// Headers that describe the process or the position, not the event.
 const VOLATILE_HEADERS: [&str; 2] = ["__debezium.context.", "__outboxd.position."];
@@ -36,6 +38,14 @@ impl RecordFingerprint {
             headers: headers
                 .map(|(name, value)| (hash(name), hash(value)))
                 .collect(),
+        }
+    }
+
+    /// Creates the fingerprint of an unrouted table's record. Its values include the columns in headers.
+    pub(super) fn of_change(id: &[u8], change: &ChangeRecord) -> Self {
+        Self {
+            content: Digest::of_values(id, change),
+            headers: Vec::new(),
         }
     }
 
@@ -86,8 +96,13 @@ pub(super) fn verify_rows<'r>(
 
 /// Returns whether a record can prove that one of this connector's rows was delivered.
 pub(super) fn is_proof(evidence: &Evidence<'_>) -> bool {
-    let is_number = |id: &[u8]| id.iter().all(|byte| b"0123456789-.".contains(byte));
+    let is_separator = |byte: &u8| *byte == b',' && evidence.change.is_some();
+    let is_number = |id: &[u8]| {
+        id.iter()
+            .all(|byte| b"0123456789-.".contains(byte) || is_separator(byte))
+    };
     !evidence.is_dead_letter
+        && evidence.operation() != Operation::Delete
         && match evidence.origin {
             RecordOrigin::Own => true,
             // Other producers count from 1 too.
@@ -136,6 +151,7 @@ mod tests {
                 id: id.as_bytes().into(),
                 digest: digest("a", "1"),
                 parts: [None, None],
+                change: None,
                 is_dead_letter,
                 origin,
             };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{CleanupTask, unix_millis};
 use crate::clock;
-use crate::model::Column;
+use crate::model::{Column, Relation, TypeOid};
 use crate::ops::TableMetrics;
 use crate::relay::audit::TIME_ZONE_MS;
 use crate::relay::error::Failure;
@@ -36,12 +36,28 @@ pub(super) struct CleanupSurvey {
 pub(super) struct CleanupTable {
     pub(super) outbox: OutboxFacts,
     pub(super) id_column: Column,
-    /// Empty if the topic is fixed.
-    route_column: String,
+    route: Route,
     pub(super) survey: CleanupSurvey,
     pub(super) metrics: TableMetrics,
     /// Whether this run has deleted rows.
     pub(super) has_deletions: bool,
+}
+
+/// What determines the topics of a table's rows.
+enum Route {
+    /// The router's column, whose name is empty if the topic is fixed.
+    Column(String),
+    /// The one topic of an unrouted table.
+    Topic(String),
+    /// A transform, so that only delivery reveals the topics.
+    Transform,
+}
+
+impl CleanupTable {
+    /// Returns whether the survey has the topic of every row that was delivered before `time`.
+    pub(super) fn has_all_topics(&self, time: i64) -> bool {
+        self.survey.covers(time) && !matches!(self.route, Route::Transform)
+    }
 }
 
 /// The surveys of one cleanup run.
@@ -85,12 +101,19 @@ impl<'a> CleanupSurveyor<'a> {
         let due_before = unix_millis(clock::wall_time() - self.interval);
         let mut tables = Vec::new();
         for (outbox, size) in stream.tables.into_iter().zip(sizes) {
+            if !self
+                .task
+                .config
+                .source
+                .tables
+                .allows_cleanup(&outbox.table.name)
+            {
+                continue;
+            }
+
             let relation = outbox.relation();
             translator.register_relation(&relation, &outbox.facts)?;
-            let columns = translator.plan(relation.id).and_then(|plan| {
-                Some((relation.columns.get(plan.id_column())?, plan.route_name()))
-            });
-            let Some((id, route)) = columns else {
+            let Some((id_column, route)) = find_columns(translator, &relation) else {
                 continue;
             };
             let survey = self.task.progress.surveys().get(&relation.id).cloned();
@@ -100,8 +123,8 @@ impl<'a> CleanupSurveyor<'a> {
                     .status
                     .table_metrics(&outbox.table.name.to_string()),
                 outbox,
-                id_column: id.clone(),
-                route_column: route.to_owned(),
+                id_column,
+                route,
                 survey: survey.unwrap_or_default(),
                 has_deletions: false,
             };
@@ -136,9 +159,13 @@ impl<'a> CleanupSurveyor<'a> {
         let is_creation_time = event_time.is_none();
         let time_column = event_time.or_else(|| sole_timestamp_column(outbox));
         let started_at = unix_millis(clock::wall_time());
+        let route_column = match &table.route {
+            Route::Column(name) => name.as_str(),
+            Route::Topic(_) | Route::Transform => "",
+        };
         let groups = self
             .database
-            .rows_by_route(outbox, &table.route_column, time_column.as_deref())
+            .rows_by_route(outbox, route_column, time_column.as_deref())
             .await?;
         let mut topics = BTreeMap::new();
         for group in &groups {
@@ -146,8 +173,18 @@ impl<'a> CleanupSurveyor<'a> {
             // A time in the future, such as an expiry, is not a creation time.
             let oldest = oldest.filter(|at| is_creation_time && *at <= started_at + TIME_ZONE_MS);
             let route = group.route.as_deref().unwrap_or_default();
-            for topic in translator.destinations(id, route) {
-                let known = topics.entry(topic.to_string()).or_insert(oldest);
+            let destinations = match &table.route {
+                Route::Column(_) => Vec::from_iter(
+                    translator
+                        .destinations(id, route)
+                        .iter()
+                        .map(|topic| topic.to_string()),
+                ),
+                Route::Topic(topic) => vec![topic.clone()],
+                Route::Transform => Vec::new(),
+            };
+            for topic in destinations {
+                let known = topics.entry(topic).or_insert(oldest);
                 *known = oldest.min(*known);
             }
         }
@@ -163,6 +200,23 @@ impl<'a> CleanupSurveyor<'a> {
         self.task.progress.surveys().insert(id, survey);
         Ok(())
     }
+}
+
+/// Returns a table's id column and route, or `None` if it is no outbox.
+fn find_columns(translator: &EventTranslator, relation: &Relation) -> Option<(Column, Route)> {
+    if let Some(plan) = translator.plan(relation.id) {
+        let id = relation.columns.get(plan.id_column())?;
+        return Some((id.clone(), Route::Column(plan.route_name().to_owned())));
+    }
+
+    let id = Column {
+        name: translator.key_id_column(relation)?,
+        type_oid: TypeOid::TEXT,
+        type_modifier: -1,
+        is_key: true,
+    };
+    let topic = translator.layout(relation.id)?.topic;
+    Some((id, topic.map_or(Route::Transform, Route::Topic)))
 }
 
 /// Returns the creation time of the oldest surveyed row, or `None` if any row's age is unknown.

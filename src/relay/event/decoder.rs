@@ -6,9 +6,10 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use super::change_reader::{ChangeReader, ChangeRecord};
 use crate::convert::avro::{Flavour, ParsedSchema};
 use crate::convert::to_neutral_text;
-use crate::model::{AvroConverter, AvroConverters};
+use crate::model::{AvroConverter, AvroConverters, Header, Record};
 use crate::registry::{RegistryClient, RegistryError};
 use crate::relay::error::Failure;
 use crate::router::MessageOptions;
@@ -28,6 +29,7 @@ pub(crate) struct RecordDecoder {
     key: Option<PartDecoder>,
     value: Option<PartDecoder>,
     value_form: ValueForm,
+    changes: Arc<ChangeReader>,
 }
 
 /// The form in which the values of a row and a record are compared.
@@ -83,20 +85,22 @@ struct PartDecoder {
 pub(crate) struct RecordComparison {
     converters: AvroConverters,
     value_form: ValueForm,
+    changes: Arc<ChangeReader>,
 }
 
 impl RecordComparison {
-    pub(crate) fn of(translator: &EventTranslator) -> Self {
+    pub(crate) fn of(translator: &EventTranslator, changes: &Arc<ChangeReader>) -> Self {
         Self {
             converters: translator.avro_in_use(),
             value_form: ValueForm::of(translator),
+            changes: Arc::clone(changes),
         }
     }
 
     pub(crate) fn decoder(&self) -> RecordDecoder {
         RecordDecoder {
             value_form: self.value_form,
-            ..RecordDecoder::new(&self.converters)
+            ..RecordDecoder::new(&self.converters).with_changes(&self.changes)
         }
     }
 }
@@ -114,7 +118,41 @@ impl RecordDecoder {
             key: converters.key.as_ref().map(build),
             value: converters.value.as_ref().map(build),
             value_form: ValueForm::Exact,
+            changes: Arc::default(),
         }
+    }
+
+    /// Lets the decoder recognise the records of unrouted tables.
+    pub(crate) fn with_changes(self, changes: &Arc<ChangeReader>) -> Self {
+        Self {
+            changes: Arc::clone(changes),
+            ..self
+        }
+    }
+
+    /// Returns what a record says about a row, if it is from an unrouted table.
+    pub(crate) fn read_change<'h, H>(
+        &mut self,
+        topic: &str,
+        parts: [Option<&[u8]>; 2],
+        headers: impl Fn() -> H,
+    ) -> Option<ChangeRecord>
+    where
+        H: Iterator<Item = (&'h str, Option<&'h [u8]>)>,
+    {
+        if !self.changes.covers(topic) {
+            return None;
+        }
+
+        let [key, value] = self.decode_for(Purpose::Comparison, parts, &headers);
+        let headers = Vec::from_iter(headers().map(|(name, value)| Header { name, value }));
+        self.changes.read(&Record {
+            topic,
+            key: key.as_deref(),
+            value: value.as_deref(),
+            headers: &headers,
+            ..Record::EMPTY
+        })
     }
 
     /// Returns a record's key and value, in the readable form of its row if they are Avro.

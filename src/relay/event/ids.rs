@@ -1,7 +1,7 @@
 //! Compact sets of event IDs.
 
 use std::borrow::Cow;
-use std::hash::BuildHasher;
+use std::hash::{BuildHasher, Hasher};
 
 use foldhash::quality::FixedState;
 
@@ -31,6 +31,12 @@ impl IdHash {
 
     /// Hashes a row's ID together with its key and payload, because IDs need not be unique.
     pub(crate) fn of_row(translator: &EventTranslator, event: &Event<'_>) -> Option<Self> {
+        if translator.is_unrouted(event) {
+            let mut hasher = FixedState::default().build_hasher();
+            translator.hash_change(event, &mut hasher);
+            return Some(Self(hasher.finish()));
+        }
+
         let row = (
             translator.row_id(event)?,
             translator.raw_key_and_payload(event),

@@ -1,13 +1,19 @@
 //! Finds events to replay in PostgreSQL tables that are streamed from the WAL.
 
+use std::sync::Arc;
+
 use super::selection::{SelectionColumns, sole_timestamp_column};
 use super::{Replay, SelectedRows, Selection};
 use crate::config::PostgresSettings;
+use crate::model::key_id;
 use crate::relay::error::Failure;
+use crate::relay::event::{ChangeReader, translation};
 use crate::relay::wal::row_order::{RowOrder, describe_guesses};
 use crate::source::poll::interface::PollSource;
 use crate::source::postgres::{Database, PublicationFacts, RowReader};
 use crate::source::table::{OutboxFacts, RowSelection};
+use crate::translate::EventTranslator;
+use crate::translate::layout::KEY_PATH;
 
 /// Finds the selected events in the tables that the slot streams.
 pub(super) async fn find(config: &PostgresSettings, filter: &Selection) -> Result<Replay, Failure> {
@@ -16,8 +22,17 @@ pub(super) async fn find(config: &PostgresSettings, filter: &Selection) -> Resul
     let publication = stream.publication.as_ref();
     let ids = Vec::from_iter(stream.tables.iter().map(|outbox| outbox.table.id));
     let mut order_facts = database.order_facts(&ids).await?;
+
+    let mut translator = translation::translator(config, "")?;
+    if config.source.tables.has_unrouted() {
+        for outbox in &stream.tables {
+            // An unusable table is reported if its rows are read.
+            let _ = translator.register_relation(&outbox.relation(), &outbox.facts);
+        }
+    }
+
     let tables = stream.tables.into_iter();
-    let tables = tables.map(|outbox| select_rows(config, filter, outbox, publication));
+    let tables = tables.map(|outbox| select_rows(config, filter, outbox, publication, &translator));
     let mut tables: Vec<SelectedRows> = tables.collect::<Result<_, _>>()?;
     let reader = Box::new(RowReader::begin_current(database).await?);
     let mut guesses = Vec::new();
@@ -36,6 +51,7 @@ pub(super) async fn find(config: &PostgresSettings, filter: &Selection) -> Resul
     }
     let mut replay = Replay::from_tables(config, config.source.origin(), reader, tables).await?;
     replay.order_note = describe_guesses(guesses);
+    replay.changes = Arc::new(ChangeReader::new(&translator, &ids, &config.topic_prefix));
     Ok(replay)
 }
 
@@ -45,18 +61,25 @@ fn select_rows(
     filter: &Selection,
     outbox: OutboxFacts,
     publication: Option<&PublicationFacts>,
+    translator: &EventTranslator,
 ) -> Result<SelectedRows, Failure> {
     let router = config.router.with_detected_columns(&outbox.relation());
-    let configured_column = filter
-        .time_column
+    let unrouted = unrouted_columns(translator, &outbox, filter);
+    let (id, key) = match &unrouted {
+        Some((id, key)) => (id, key),
+        None => (&router.id_column, &router.key_column),
+    };
+
+    let configured_column = filter.time_column.as_ref().or(router
+        .timestamp_column
         .as_ref()
-        .or(router.timestamp_column.as_ref());
+        .filter(|_| unrouted.is_none()));
     let time_column = configured_column
         .cloned()
         .or_else(|| sole_timestamp_column(&outbox));
     let columns = SelectionColumns {
-        id: &router.id_column,
-        key: &router.key_column,
+        id,
+        key,
         time: time_column.as_deref(),
     };
     let mut conditions = filter.conditions(&outbox.table.name, &columns)?;
@@ -72,4 +95,25 @@ fn select_rows(
         delivered_condition: None,
         polled: None,
     })
+}
+
+/// Returns the columns of an unrouted table's IDs and record keys.
+fn unrouted_columns(
+    translator: &EventTranslator,
+    outbox: &OutboxFacts,
+    filter: &Selection,
+) -> Option<(String, String)> {
+    let relation = outbox.relation();
+    let layout = translator.layout(relation.id)?;
+
+    let key = Vec::from_iter(layout.columns_in(KEY_PATH).map(|(_, index)| *index));
+    if key.is_empty() && !filter.aggregates.is_empty() {
+        tracing::warn!(
+            "The records of {} have no key, so none of its rows is selected.",
+            relation.table
+        );
+    }
+
+    let id = translator.key_id_column(&relation)?;
+    Some((id, key_id::column_name(&relation, &key)))
 }

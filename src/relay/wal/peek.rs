@@ -22,6 +22,7 @@ use crate::source::postgres::{
     Database, Inbound, KnownOutboxes, ReplicationStream, SlotCopy, SourceError, SourceOptions,
     StreamEvent,
 };
+use crate::translate::Operation;
 
 /// The idle time after which a keepalive is requested to check whether the stream has caught up.
 const KEEPALIVE_REQUEST_DELAY: Duration = Duration::from_millis(100);
@@ -35,6 +36,8 @@ pub(crate) struct PendingEvent {
     pub(crate) at: Lsn,
     /// The part of the change, from 1.
     pub(crate) part: u8,
+    /// The operation, if the change is sent without the router.
+    pub(crate) operation: Option<Operation>,
     /// The event id as stored in the database.
     pub(crate) id: String,
     pub(crate) table: Option<String>,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 use super::lifecycle::WalRelay;
-use super::skip_state::{SkipRequest, SkipState};
+use super::skip_state::{SkipChoice, SkipRequest, SkipState};
 use crate::config::PostgresSettings;
 use crate::model::{ErrorClass, Lsn};
 use crate::ops;
@@ -33,12 +33,14 @@ pub(crate) async fn skip(
     stop: &Stop,
     status: &ops::ConnectorStatus,
     request: SkipRequest,
+    choice: SkipChoice,
 ) -> Result<bool, RunFailure> {
     ensure_pending(&*servers, config, &request)
         .await
         .map_err(RunFailure::Preflight)?;
     let transaction = request.event.is_none().then_some(request.lsn);
-    let skip_state = Some(SkipState::new(request));
+    let mut skip_state = SkipState::new(request);
+    skip_state.choice = choice;
     let connector = WalRelay::new(
         config,
         RunContext {
@@ -48,7 +50,7 @@ pub(crate) async fn skip(
         },
         Gaps::new(config, servers.clone(), status),
         &JoinSet::new,
-        skip_state,
+        Some(skip_state),
     );
     let connector = Box::pin(supervise(connector, ProcessMode::Alone)).await?;
     let Some(skipped) = connector.skipped() else {

@@ -18,11 +18,22 @@ pub struct SkipRequest {
     pub reason: String,
 }
 
+/// Which of the transaction's events with the requested id is skipped.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum SkipChoice {
+    /// There must be only one.
+    #[default]
+    Only,
+    /// They are changes to one row. Each is sent, apart from the one that is rejected.
+    Rejected,
+}
+
 /// The progress of a skip request. It survives the loss of connections and producers, because the
 /// event is streamed again until its transaction is confirmed.
 #[derive(Debug)]
 pub(crate) struct SkipState {
     request: SkipRequest,
+    pub(super) choice: SkipChoice,
     /// The event, once the stream has had it.
     found: Option<Skipped>,
     /// Its number among the transaction's row messages.
@@ -36,6 +47,7 @@ impl SkipState {
     pub(crate) fn new(request: SkipRequest) -> Self {
         Self {
             request,
+            choice: SkipChoice::Only,
             found: None,
             row: None,
             is_done: false,
@@ -54,6 +66,22 @@ impl SkipState {
             transaction: self.transaction.map(|xid| xid.0),
             ..self.found.clone().unwrap_or_default()
         })
+    }
+
+    /// Returns whether this row must be rejected before it can be skipped.
+    pub(super) fn needs_rejection(&self, row: u64) -> bool {
+        self.choice == SkipChoice::Rejected && self.row != Some(row)
+    }
+
+    /// Returns whether the event has the requested position and id.
+    pub(super) fn is_candidate(
+        &self,
+        event: &Event<'_>,
+        lsn: Lsn,
+        translator: &EventTranslator,
+    ) -> bool {
+        lsn == self.request.lsn
+            && translator.identify(event).map(|(id, _)| id) == self.request.event
     }
 
     /// Returns whether this is the requested event, and if so reports it as skipped.
@@ -146,6 +174,16 @@ impl SkipState {
         self.is_done = true;
         self.transaction = transaction;
         &self.request.reason
+    }
+
+    /// Fails at the end of the requested transaction if the skip has waited for a rejection in vain.
+    pub(super) fn ensure_rejected(&self, lsn: Lsn) -> Result<(), Failure> {
+        if self.choice == SkipChoice::Only || lsn != self.request.lsn || self.found.is_some() {
+            return Ok(());
+        }
+        Err(Failure::Unusable(
+            "nothing was skipped: the transaction has several changes with that id, and the broker has accepted all of them".to_owned(),
+        ))
     }
 
     /// Records that the transaction that commits at `lsn` is complete.

@@ -350,14 +350,9 @@ impl WalLoop<'_> {
         }
 
         let position = self.transactions.position()?;
-        if let Some(skip_state) = &mut self.transactions.skip_state
-            && skip_state.skip_if_requested(
-                event,
-                position,
-                self.transactions.rows_handled,
-                &self.translator,
-                self.status,
-            )?
+        if self
+            .transactions
+            .skips_unsent(event, &self.translator, self.delivery)?
         {
             return Ok(());
         }
@@ -371,7 +366,10 @@ impl WalLoop<'_> {
             waiter: &mut self.stream,
         };
         let location = EventLocation::from_position(position);
-        sender.send(event, position, location).await?.check()
+        match sender.send(event, position, location).await {
+            Err(Failure::Event(_)) if self.transactions.skips(event, &self.translator)? => Ok(()),
+            result => result?.check(),
+        }
     }
 
     /// Confirms the events before one that blocks the stream, and closes the stream.

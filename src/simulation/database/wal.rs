@@ -117,7 +117,14 @@ impl Database for WalDatabase {
             reason: "simulated".to_owned(),
         };
         let (stop, status) = (launch.context.stop, launch.context.status);
-        let skip = relay::wal::skip(self.client(launch), launch.config, stop, status, request);
+        let skip = relay::wal::skip(
+            self.client(launch),
+            launch.config,
+            stop,
+            status,
+            request,
+            Default::default(),
+        );
         matches!(skip.await, Ok(true))
     }
 

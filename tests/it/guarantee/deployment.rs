@@ -1,5 +1,7 @@
 //! The steps of a scenario: what an application, an administrator and an operator do.
 
+use super::form::Form;
+pub use super::form::STRING_CONVERTER;
 use super::oracle::{Event, Oracle, Process, Promise};
 use super::relay::{Gap, Relay, Verdict};
 use super::source::{Loss, Source};
@@ -15,8 +17,6 @@ pub const OUTBOX: &str = "outbox";
 const ORDER: &str = "order";
 /// The size of the largest batch that a topic accepts.
 pub const MAX_MESSAGE_BYTES: usize = 20_000;
-
-pub const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
 
 /// A database, a broker, and a connector between them. The events of one table have the same key.
 pub struct Deployment {
@@ -40,21 +40,9 @@ impl Deployment {
         let mut setup = source.connector();
         setup.set_kafka_address(kafka);
 
-        let route = format!("{}.${{routedByValue}}", source.name());
-        for (key, value) in [
-            ("topic.prefix", source.name()),
-            ("table.include.list", &source.qualify(OUTBOX)),
-            ("transforms", "outbox"),
-            (
-                "transforms.outbox.type",
-                "io.debezium.transforms.outbox.EventRouter",
-            ),
-            ("transforms.outbox.route.topic.replacement", &route),
-            ("key.converter", STRING_CONVERTER),
-            ("value.converter", STRING_CONVERTER),
-        ] {
-            setup.set(key, value);
-        }
+        setup.set("topic.prefix", source.name());
+        setup.set("table.include.list", &source.qualify(OUTBOX));
+        source.form().configure(&mut setup, source.name());
 
         let mut deployment = Self {
             relay: Relay::new(setup),
@@ -64,6 +52,7 @@ impl Deployment {
             payload_column: "payload",
             unproven_gaps: Vec::new(),
         };
+        deployment.oracle.form = deployment.source.form();
         deployment.create_topic(ORDER).await;
         deployment
     }
@@ -159,6 +148,13 @@ impl Deployment {
         let mut event = self.next_event(table, Rows::Kept);
         event.key = aggregate_type.to_owned();
 
+        // Without the router, only another table has another topic.
+        if self.source.form() == Form::Envelope {
+            event.table = format!("only_{aggregate_type}");
+            self.create_outbox(&event.table).await;
+            self.list(&[table, &event.table]);
+        }
+
         let sql = self.prepare(event, aggregate_type);
         self.source.execute_as_application(&sql).await;
     }
@@ -179,6 +175,9 @@ impl Deployment {
     /// Tells the oracle of an event, and returns the statements of its transaction.
     fn prepare(&mut self, event: Event, aggregate_type: &str) -> String {
         let sql = transaction_sql(&event, aggregate_type, self.payload_column);
+        if !event.has_row && self.source.form() == Form::Envelope {
+            self.oracle.owed_removals.insert(event.id, 2);
+        }
         self.oracle.events.push(event);
         sql
     }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant, SystemTime};
 
 pub use self::tally::Tally;
+use super::form::{Content, Form};
 use super::relay::{Gap, Relay, Verdict};
 use crate::support::topic::{Record, TopicReader, isolation};
 use crate::support::{WAIT_TIMEOUT, deduplicate};
@@ -62,6 +63,9 @@ impl Arrival {
 #[derive(Default)]
 pub struct Oracle {
     pub events: Vec<Event>,
+    pub form: Form,
+    /// For each deleted row, how many of its delete and its tombstone must still follow its last event.
+    pub owed_removals: BTreeMap<usize, i32>,
     /// Whether events may be sent again. Only their last copies must then be in order.
     pub allows_duplicates: bool,
     /// The broker, if it gets events in transactions, whose markers take up offsets. Each topic must then
@@ -241,7 +245,8 @@ impl Oracle {
             .iter()
             .filter(|event| event.promise != Promise::Nothing);
         let ids = owed.map(|event| event.id);
-        ids.filter(|id| !arrived.contains(id)).collect()
+        ids.filter(|id| !arrived.contains(id) || self.owed_removals.get(id) > Some(&0))
+            .collect()
     }
 
     fn attribute_missing_events_to_gaps(&mut self) {
@@ -278,14 +283,18 @@ impl Oracle {
 
     /// Checks a record's key and value, and counts its event as delivered.
     pub fn accept(&mut self, record: &Record) {
-        let id: usize = record.id().parse().expect("a numeric ID");
+        let (id, key, payload) = match self.form.read(record) {
+            Content::Event { id, key, payload } => (id, key, payload),
+            Content::Removal(id) => {
+                self.owed_removals.entry(id).and_modify(|count| *count -= 1);
+                return;
+            }
+        };
+
         let event = &self.events[id - 1];
-        assert_eq!(record.key_text(), event.key, "the key of event {id}");
-        assert_eq!(
-            record.value_text(),
-            event.payload,
-            "the value of event {id}"
-        );
+        assert_eq!(key, event.key, "the key of event {id}");
+        assert_eq!(payload, event.payload, "the value of event {id}");
+        self.owed_removals.entry(id).and_modify(|count| *count = 2);
 
         let may_have_moved = self.extended_topics.contains(&record.topic);
         self.arrivals.push(Arrival {

@@ -4,6 +4,7 @@
 //! accept either, and repair any gap with the command that it prints.
 
 use super::deployment::{Deployment, OUTBOX, Rows};
+use super::form::Form;
 use super::source::Source;
 
 const SECOND: &str = "invoices";
@@ -104,6 +105,11 @@ pub async fn column_is_renamed(source: Box<dyn Source>) {
     deployment.rename_payload_column(OUTBOX, "body").await;
     deployment.write(OUTBOX, 1, Rows::Deleted).await;
     deployment.write(OUTBOX, 1, Rows::Kept).await;
+    if deployment.source.form() == Form::Envelope {
+        // The field has the new name, as with Debezium.
+        return deployment.assert_delivered().await;
+    }
+
     deployment
         .assert_waiting(&["table_unusable", "binlog_stopped"])
         .await;

@@ -230,7 +230,7 @@ pub async fn file_is_copied(source: Box<dyn Source>) {
     let mut deployment = Deployment::delivering(source).await;
     let differs = |verdict: &Verdict| Some(verdict.has_cause(&["replicas_differ"]));
 
-    let route = [("transforms.outbox.route.topic.replacement", "elsewhere")];
+    let route = [(deployment.source.form().topic_option(), "elsewhere")];
     let mut copy = deployment.start_standby(&route).await;
     assert!(copy.wait_until("there is a verdict", differs).await);
     copy.stop().await;

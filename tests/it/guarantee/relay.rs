@@ -103,6 +103,10 @@ impl Relay {
         }
     }
 
+    pub fn kill(&mut self) {
+        self.process.take().expect("outboxd was started").kill();
+    }
+
     /// Waits until `check` accepts the verdict, or the process has refused to start.
     pub async fn try_wait_until<T>(
         &self,

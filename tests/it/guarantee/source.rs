@@ -11,6 +11,7 @@ use async_trait::async_trait;
 pub use self::binlog::Binlog;
 pub use self::change_tables::ChangeTables;
 pub use self::wal::{Publication, Wal};
+use super::form::Form;
 use crate::support::outboxd::Setup;
 use crate::support::statement_filter::StatementFilter;
 
@@ -41,6 +42,10 @@ pub trait Source {
 
     /// Returns a connector that has only the options of this source.
     fn connector(&self) -> Setup;
+
+    fn form(&self) -> Form {
+        Form::Routed
+    }
 
     /// Passes the connector's statements through a filter, for as long as the result is kept.
     async fn filter_statements(&self, setup: &mut Setup, filter: StatementFilter) -> Box<dyn Any>;

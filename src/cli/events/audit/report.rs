@@ -105,7 +105,7 @@ pub(super) fn to_json(connector: &str, audit: &Audit, missing: &MissingList) -> 
         })
     });
 
-    json!({
+    let mut report = json!({
         "connector": connector,
         "topics": audit.topics,
         "delivered": counts.delivered,
@@ -119,7 +119,13 @@ pub(super) fn to_json(connector: &str, audit: &Audit, missing: &MissingList) -> 
         "missing_events": Vec::from_iter(events),
         "unknown": counts.unknown_rows(),
         "unknown_reasons": Vec::from_iter(doubts),
-    })
+    });
+    if let (Some(fields), Some(operations)) =
+        (report.as_object_mut(), audit.unaudited.describe_others())
+    {
+        fields.insert("not_audited".to_owned(), operations.into());
+    }
+    report
 }
 
 pub(super) fn format_counts(audit: &Audit, is_all: bool) -> String {
@@ -202,6 +208,13 @@ pub(super) fn format_counts(audit: &Audit, is_all: bool) -> String {
             "without an id",
             *without_id,
             ": records from other producers".to_owned(),
+        );
+    }
+
+    if let Some(operations) = audit.unaudited.describe_others() {
+        lines.insert(
+            1,
+            format!("Only inserts are compared. An audit cannot verify or recover {operations}."),
         );
     }
     lines.join("\n")

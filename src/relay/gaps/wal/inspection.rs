@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::{Exclusion, Gaps, Stored};
-use crate::model::{Lsn, RelationId, TableName};
+use crate::model::{Lsn, Operations, RelationId, TableName};
 use crate::relay::gaps::ledger::{BackfillState, Gap};
 use crate::source::postgres::{OutboxFacts, StreamFacts};
 
@@ -29,6 +29,15 @@ impl Gaps {
         };
         let publication = stream.publication.as_ref();
         tracker.is_unpublished = !publication.is_some_and(|it| has_source && it.inserts);
+
+        let published = publication.map(|publication| Operations {
+            updates: publication.updates,
+            deletes: publication.deletes,
+        });
+        let names = stream.tables.iter().map(|outbox| &outbox.table.name);
+        let wanted = names.map(|name| (name, self.source().tables.wanted_operations(name)));
+        tracker.operations.update(published, wanted);
+
         // A restore adds the key and the privileges last.
         let is_ready = |it: &OutboxFacts| it.primary_key && it.may_use_schema && it.may_select;
         let lacking = publication.iter().flat_map(|it| it.lacks(&stream.tables));

@@ -20,7 +20,7 @@ use std::ops::{Deref, DerefMut};
 use serde::{Deserialize, Serialize};
 
 use super::first_start::FirstStartNote;
-use crate::model::{ConnectorIdentity, SlotName};
+use crate::model::{ConnectorIdentity, Operations, SlotName};
 use crate::relay::gaps::ledger::{GapBoundary, GapLedger, KnownTables};
 use crate::source::postgres::{
     PublicationFacts, PublicationFingerprint, SlotRecord, SourceOptions, StreamFacts,
@@ -113,6 +113,9 @@ pub(super) struct PublicationCheckpoint {
     /// Whether the recorded position is that of a recovery slot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_held: bool,
+    /// The updates and deletes that have been streamed, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) operations: Option<Operations>,
 }
 
 impl CommentGaps {

@@ -5,11 +5,13 @@
 
 mod checkpoint;
 mod lost_slot;
+mod operations;
 mod outboxes;
 mod publication;
 mod reader;
 mod slot;
 
+use operations::TrackedOperations;
 pub(in crate::relay) use outboxes::Exclusion;
 use outboxes::TrackedOutboxes;
 use reader::{KnownSlotPosition, Phase, Reader};
@@ -64,6 +66,7 @@ pub(super) struct Tracker {
     /// Whether the last inspection found that no outbox's inserts are published.
     pub(super) is_unpublished: bool,
     pub(super) outboxes: TrackedOutboxes,
+    pub(super) operations: TrackedOperations,
     pub(super) ledger: OpenGaps,
     pub(super) streamed: Streamed,
     /// The first transaction whose events were streamed since the slot last moved.
@@ -168,6 +171,8 @@ impl Tracker {
         if let Some(checkpoint) = checkpoint {
             self.fingerprint = checkpoint.fingerprint.clone().or(self.fingerprint.take());
             self.outboxes.known = checkpoint.tables.clone().or(self.outboxes.known.take());
+            let streamed = &mut self.operations.streamed;
+            *streamed = streamed.union(checkpoint.operations.unwrap_or_default());
             // A mark from before the slot existed can be on a timeline that a failover has ended.
             let own = self
                 .passed

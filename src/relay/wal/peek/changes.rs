@@ -101,6 +101,10 @@ impl StreamDecoder<'_> {
             lsn: position.commit_lsn(),
             at: position.lsn,
             part,
+            operation: match event {
+                Event::Row(row) if self.translator.is_unrouted(event) => Some(row.operation),
+                _ => None,
+            },
             record,
         }))
     }

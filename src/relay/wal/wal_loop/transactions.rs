@@ -126,6 +126,42 @@ impl<'c> TransactionTracker<'c> {
         Ok(())
     }
 
+    /// Returns whether `outboxd skip` skips the current event unsent. One that it would skip only after a
+    /// rejection is isolated, so that the broker's answer comes before the next.
+    pub(super) fn skips_unsent(
+        &mut self,
+        event: &Event<'_>,
+        translator: &EventTranslator,
+        delivery: &mut Delivery,
+    ) -> Result<bool, Failure> {
+        let Some(state) = &self.skip_state else {
+            return Ok(false);
+        };
+        if !state.needs_rejection(self.rows_handled) {
+            return self.skips(event, translator);
+        }
+
+        if state.is_candidate(event, self.position()?.commit_lsn(), translator) {
+            delivery.isolate_next(0);
+        }
+        Ok(false)
+    }
+
+    /// Returns whether `outboxd skip` names the current event, and if so records the skip.
+    pub(super) fn skips(
+        &mut self,
+        event: &Event<'_>,
+        translator: &EventTranslator,
+    ) -> Result<bool, Failure> {
+        let position = self.position()?;
+        match &mut self.skip_state {
+            Some(state) => {
+                state.skip_if_requested(event, position, self.rows_handled, translator, self.status)
+            }
+            None => Ok(false),
+        }
+    }
+
     /// Tells the gap detector that the stream contained this event.
     pub(super) fn record_event(
         &self,
@@ -168,6 +204,7 @@ impl<'c> TransactionTracker<'c> {
         delivery.commit(Checkpoint::Wal(end))?;
 
         if let (Some(skip_state), Some(position)) = (&mut self.skip_state, position) {
+            skip_state.ensure_rejected(position.commit_lsn())?;
             skip_state.on_commit(position.commit_lsn())?;
         }
         Ok(())

@@ -2,7 +2,7 @@
 
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
-use super::rows::one_of_condition;
+use super::rows::{composite, one_of_condition};
 use crate::model::{Column, TypeOid};
 use crate::source::postgres::settings::TEXT_FORMAT;
 use crate::source::postgres::{Database, OutboxFacts, SourceError, StoredRow};
@@ -138,11 +138,11 @@ impl Database {
         routes: Option<(&Column, &[String])>,
         on_row: &mut VersionVisitor<'_>,
     ) -> Result<(), SourceError> {
-        let mut condition = one_of_condition(id, ids);
+        let columns = outbox.relation().columns;
+        let mut condition = composite::one_of(&columns, &id.name, ids);
         if let Some((route, routes)) = routes {
             condition = format!("{condition} AND {}", one_of_condition(route, routes));
         }
-        let columns = outbox.relation().columns;
         let columns: Vec<String> = columns
             .iter()
             .map(|column| escape_identifier(&column.name))
@@ -240,7 +240,7 @@ impl Database {
 fn row_version(id: &Column) -> String {
     format!(
         "pg_catalog.concat_ws(' ', ctid, tableoid, xmin, {})",
-        escape_identifier(&id.name)
+        composite::value_sql(&id.name)
     )
 }
 

@@ -80,9 +80,11 @@ END",
 
     /// Returns the server process and virtual ID of each open transaction whose role may delete from
     /// one of these tables. Tables that have had no deletion, and replication sessions, are left out.
+    /// With `includes_updates`, an update counts like a deletion.
     pub(crate) async fn transactions_of_deleters(
         &self,
         tables: &[RelationId],
+        includes_updates: bool,
     ) -> Result<Vec<(i32, String)>, SourceError> {
         let sql = format!(
             "{PARTITIONS}
@@ -93,10 +95,16 @@ END",
                AND pid NOT IN (SELECT pid FROM pg_catalog.pg_stat_replication)
                AND EXISTS (SELECT FROM partitions
                            WHERE pg_catalog.pg_stat_get_tuples_deleted(rel) > 0
-                             AND pg_catalog.has_table_privilege(a.usesysid, outbox, 'DELETE'))"
+                             AND pg_catalog.has_table_privilege(a.usesysid, outbox, 'DELETE')
+                              OR $2 AND pg_catalog.pg_stat_get_tuples_updated(rel) > 0
+                             AND pg_catalog.has_any_column_privilege(a.usesysid, outbox, 'UPDATE'))"
         );
         let rows = self
-            .query("looking for unreported deletions", &sql, &[&oids(tables)])
+            .query(
+                "looking for unreported deletions",
+                &sql,
+                &[&oids(tables), &includes_updates],
+            )
             .await?;
         Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
     }

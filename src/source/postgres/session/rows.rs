@@ -1,5 +1,6 @@
 //! Reads the rows stored in outbox tables.
 
+pub(super) mod composite;
 mod newest;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -276,7 +277,7 @@ fn select_sql<'c>(
     selection: &RowSelection,
 ) -> String {
     let names: Vec<String> = columns
-        .map(|it| table.value_sql(it, escape_identifier))
+        .map(|it| table.value_sql(it, composite::value_sql))
         .collect();
     let condition = selection.where_clause(&typed_columns(table));
     format!(
@@ -360,13 +361,7 @@ impl RowSelection {
 
 impl RowCondition {
     fn sql(&self, columns: &[Column]) -> String {
-        let one_of = |name: &str, texts: &[String]| {
-            match columns.iter().find(|column| column.name == name) {
-                Some(column) => one_of_condition(column, texts),
-                // The column is not published, so its type is unknown.
-                None => text_condition(name, texts),
-            }
-        };
+        let one_of = |name: &str, texts: &[String]| composite::one_of(columns, name, texts);
         match self {
             Self::OneOf { column, texts } => one_of(column, texts),
             Self::NoneOf { column, texts } => format!("({}) IS NOT TRUE", one_of(column, texts)),

@@ -5,6 +5,7 @@ use std::any::Any;
 use async_trait::async_trait;
 
 use super::{Loss, Source};
+use crate::guarantee::form::Form;
 use crate::guarantee::writer::postgres_table_sql;
 use crate::log::gap_matrix::comment;
 use crate::support::database::{TestDatabase, execute};
@@ -29,9 +30,10 @@ pub enum Publication {
 
 /// A database whose name is also that of the connector's role, publication and slot.
 pub struct Wal {
-    database: TestDatabase,
+    pub database: TestDatabase,
     publication: Publication,
     role: Role,
+    form: Form,
 }
 
 impl Wal {
@@ -41,12 +43,17 @@ impl Wal {
     }
 
     pub async fn with_role(publication: Publication, role: Role) -> Self {
+        Self::with_form(publication, role, Form::requested()).await
+    }
+
+    pub async fn with_form(publication: Publication, role: Role, form: Form) -> Self {
         let database = TestDatabase::empty(Services::shared()).await;
         database.create_application_role().await;
         let wal = Self {
             database,
             publication,
             role,
+            form,
         };
 
         let name = wal.name();
@@ -72,7 +79,8 @@ impl Wal {
 
     async fn create_publication(&self, tables: &str) {
         let name = self.name();
-        let sql = format!("CREATE PUBLICATION {name} {tables} WITH (publish = 'insert')");
+        let operations = self.form.published_operations();
+        let sql = format!("CREATE PUBLICATION {name} {tables} WITH (publish = '{operations}')");
         self.execute(&sql).await;
 
         let owner = match (self.role, self.publication) {
@@ -83,7 +91,7 @@ impl Wal {
         self.alter_publication(&format!("OWNER TO {owner}")).await;
     }
 
-    async fn alter_publication(&self, change: &str) {
+    pub async fn alter_publication(&self, change: &str) {
         let sql = format!("ALTER PUBLICATION {} {change}", self.name());
         self.execute(&sql).await;
     }
@@ -111,6 +119,10 @@ impl Source for Wal {
         };
         setup.set("publication.autocreate.mode", mode);
         setup
+    }
+
+    fn form(&self) -> Form {
+        self.form
     }
 
     fn qualify(&self, table: &str) -> String {

@@ -64,9 +64,11 @@ impl GapAudit {
         if gap.has_only_new_tables {
             outboxes.retain(|outbox| gap.covers(&outbox.table.name));
         }
+        let events = StoredEvents::Wal(config);
+        let wanted = events.wanted_operations(outboxes.iter().map(|outbox| &outbox.table.name));
         let delay = match gap.scope {
             Some(_) => None,
-            None => find_delay(&database, &ids(&outboxes)).await?,
+            None => find_delay(&database, &ids(&outboxes), wanted.updates).await?,
         };
         let now = database.observe(source, &ids(&outboxes)).await?;
         let has_all_rows = gap.has_only_new_tables && gap.since.xid.is_none();
@@ -75,7 +77,6 @@ impl GapAudit {
         if gap.system != now.reads.system {
             (gap.since.xid, gap.scope) = (None, None);
         }
-        let events = StoredEvents::Wal(config);
         let store = stream.map_or_else(
             || WalStore::for_command(config),
             |gaps| gaps.store().clone(),
@@ -195,7 +196,7 @@ impl GapAudit {
             Ok(())
         };
         for table in &rows.tables {
-            let columns = [id_column(&mut rows.translator, table)?, "xmin"];
+            let columns = [&*id_column(&mut rows.translator, table)?, "xmin"];
             let visit = rows
                 .reader
                 .visit(&table.table, &columns, &table.selection, &mut on_row);
@@ -343,6 +344,8 @@ fn assume(
         streamed: streamed.unwrap_or_default(),
         // An updated row may no longer match the event that was streamed.
         is_rest_unsent: is_complete == Some(true) && !may_be_older,
+        // A migration changes the values too, which must not turn a kill into a warning.
+        are_rows_unchanged: !may_be_older && !gap.is_routine,
         unsent_checksum: gap.scope.as_ref().and_then(|scope| scope.missing),
         tolerates_unreadable: true,
         tolerates_outage: false,

@@ -7,11 +7,11 @@ use std::collections::HashMap;
 
 use super::sample::find_tails;
 use crate::config::PostgresSettings;
-use crate::model::Xid;
+use crate::model::{Operations, Xid};
 use crate::relay::audit::AuditLimits;
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{BackfillState, Gap};
-use crate::relay::replay::Replay;
+use crate::relay::replay::{Replay, StoredEvents};
 use crate::source::postgres::{
     Database, OutboxFacts, RowCondition, RowSelection, TableActivity, written_before,
 };
@@ -25,6 +25,8 @@ pub(super) struct Changes {
     may_have_deleted: bool,
     /// Whether older rows may have a transaction id from that period.
     pub(super) may_have_rewritten: bool,
+    /// The operations that the statistics rule out.
+    ruled_out: Operations,
 }
 
 impl Changes {
@@ -50,6 +52,13 @@ impl Changes {
             written: (!has_lost_count).then(|| written(now) - baseline.map_or(0, written)),
             may_have_deleted: has_new_files || has_grown(|activity| activity.deleted),
             may_have_rewritten: has_new_files || has_grown(|activity| activity.updated),
+            ruled_out: comparable.filter(|_| !has_new_files).map_or(
+                Operations::INSERTS,
+                |before| Operations {
+                    updates: now.updated == before.updated,
+                    deletes: now.deleted == before.deleted,
+                },
+            ),
         }
     }
 
@@ -57,11 +66,16 @@ impl Changes {
     /// the statistics of the other outboxes at that time.
     pub(super) fn since_creation(others: Option<&TableActivity>, now: &TableActivity) -> Self {
         // After a reset, the new tables are assumed to have been used like the others.
+        let is_complete = others.is_none_or(|others| others.since == now.since);
         let has_lost_count = others.is_some_and(|it| it.since != now.since && it.deleted > 0);
         Self {
             written: (!has_lost_count).then_some(now.inserted),
             may_have_deleted: now.is_rewritten || now.deleted > 0 || has_lost_count,
             may_have_rewritten: now.is_rewritten || now.updated > 0,
+            ruled_out: Operations {
+                updates: is_complete && now.updated == 0,
+                deletes: is_complete && now.deleted == 0,
+            },
         }
     }
 }
@@ -89,6 +103,15 @@ pub(super) async fn find_doubt(
     {
         return Ok(Some(result.summary.clone()));
     }
+
+    let wanted =
+        StoredEvents::Wal(config).wanted_operations(tables.iter().map(|outbox| &outbox.table.name));
+    if let Some(operations) = wanted.without(changes.ruled_out).describe_others() {
+        return Ok(Some(format!(
+            "the period may contain {operations}, which an audit can neither verify nor recover"
+        )));
+    }
+
     if config.capture.cleanup_after.is_none()
         && let Some(reason) = find_empty_table(database, &tables).await?
     {
@@ -230,6 +253,38 @@ mod tests {
             );
             assert_eq!(result, expected, "{now:?}");
         }
+    }
+
+    #[test]
+    fn only_unbroken_statistics_rule_out_updates_and_deletes() {
+        let activity = |[updated, deleted]: [u64; 2], files, since| TableActivity {
+            updated,
+            deleted,
+            files,
+            since,
+            ..TableActivity::default()
+        };
+        let possible =
+            |changes: Changes| Operations::ALL.without(changes.ruled_out).describe_others();
+        let both = Operations::ALL.describe_others();
+
+        let before = activity([0, 0], 1, 1);
+        for (now, expected) in [
+            (activity([0, 0], 1, 1), None),
+            (activity([1, 0], 1, 1), Some("updates")),
+            (activity([0, 1], 1, 1), Some("deletes")),
+            (activity([0, 0], 1, 2), both),
+        ] {
+            assert_eq!(possible(Changes::between(Some(&before), &now)), expected);
+            assert_eq!(
+                possible(Changes::since_creation(Some(&before), &now)),
+                expected
+            );
+        }
+
+        let recreated = activity([0, 0], 2, 1);
+        assert_eq!(possible(Changes::between(Some(&before), &recreated)), both);
+        assert_eq!(possible(Changes::between(None, &before)), both);
     }
 
     #[test]

@@ -22,20 +22,30 @@ const MAX_POLLS: u32 = 10;
 pub(super) async fn find_delay(
     database: &Database,
     tables: &[RelationId],
+    wants_updates: bool,
 ) -> Result<Option<String>, SourceError> {
-    let mut open = database.transactions_of_deleters(tables).await?;
+    let mut open = database
+        .transactions_of_deleters(tables, wants_updates)
+        .await?;
     for _ in 0..MAX_POLLS {
         if open.is_empty() {
             break;
         }
         sleep(scale_interval(POLL_INTERVAL)).await;
-        let current = database.transactions_of_deleters(tables).await?;
+        let current = database
+            .transactions_of_deleters(tables, wants_updates)
+            .await?;
         open.retain(|transaction| current.contains(transaction));
     }
 
+    let action = if wants_updates {
+        "updated or deleted"
+    } else {
+        "deleted"
+    };
     Ok(open.first().map(|(process, _)| {
         format!(
-            "server process {process} may have deleted rows, which the statistics show only after its \
+            "server process {process} may have {action} rows, which the statistics show only after its \
              open transaction ends"
         )
     }))

@@ -44,6 +44,7 @@ impl Tracker {
                 .is_some_and(|now| now.reads.since != record.reads.since)
             || stored.fingerprint != self.fingerprint
             || stored.routing != Some(self.routing_since(&mark))
+            || stored.operations.unwrap_or_default() != self.operations.streamed
             || has_other_tables
             || !self.ledger.unstored.is_empty()
             || self.ledger.unverified.is_some()
@@ -125,6 +126,8 @@ impl Tracker {
             role: Some(self.settings.role),
             final_position: None,
             is_held: self.is_held,
+            operations: Some(self.operations.streamed)
+                .filter(|streamed| !streamed.is_inserts_only()),
         };
         Some((checkpoint, record))
     }

@@ -225,11 +225,26 @@ impl Tracker {
         (others, gaps.collect())
     }
 
+    /// Returns the outboxes that bypass the stream altogether, or with their updates or deletes.
+    fn all_exclusions(&self) -> Vec<Exclusion> {
+        let excluded = &self.outboxes.excluded;
+        let mut losses = self.operations.losses(&self.settings.publication);
+        losses.retain(|(table, _)| excluded.iter().all(|other| other.table != *table));
+
+        let partial = losses.into_iter().map(|(table, problem)| Exclusion {
+            table,
+            problem,
+            is_publishable: false,
+        });
+        excluded.iter().cloned().chain(partial).collect()
+    }
+
     /// Maintains the one ongoing gap, which lists the outboxes that bypass the stream. A table that
     /// no longer does moves to a gap that can be audited. Returns the ongoing gap if it has grown.
     pub(super) fn check_exclusions(&mut self, now: &Observation) -> Option<Gap> {
+        let exclusions = self.all_exclusions();
         let ongoing = self.gaps().find(|gap| gap.ongoing.is_some()).cloned();
-        let ongoing = ongoing.and_then(|gap| self.split_off_ended(gap, now));
+        let ongoing = ongoing.and_then(|gap| self.split_off_ended(gap, &exclusions, now));
         let listed: HashSet<&String> = ongoing.iter().flat_map(|gap| &gap.tables).collect();
         let unstreamed = self.unstreamed();
         let outboxes = &mut self.outboxes;
@@ -248,7 +263,7 @@ impl Tracker {
             let has_failed = !it.is_publishable || failures >= Some(&MAX_FAILURES);
             has_failed && !(is_restoring && may_wait) || is_listed(it)
         };
-        let excluded: Vec<&Exclusion> = outboxes.excluded.iter().filter(is_lasting).collect();
+        let excluded: Vec<&Exclusion> = exclusions.iter().filter(is_lasting).collect();
         let added = excluded.iter().filter(|it| !is_listed(it));
         let added: Vec<&TableName> = added.map(|it| &it.table).collect();
         let is_new = |table: &&TableName| unstreamed.contains_key(*table);
@@ -279,8 +294,13 @@ impl Tracker {
     }
 
     /// Ends the gap for the tables that are no longer excluded, and returns what remains of it.
-    fn split_off_ended(&mut self, ongoing: Gap, now: &Observation) -> Option<Gap> {
-        let excluded = self.outboxes.excluded.iter();
+    fn split_off_ended(
+        &mut self,
+        ongoing: Gap,
+        exclusions: &[Exclusion],
+        now: &Observation,
+    ) -> Option<Gap> {
+        let excluded = exclusions.iter();
         let excluded: HashSet<String> = excluded.map(|it| it.table.to_string()).collect();
         let tables = ongoing.tables.iter().cloned();
         let (remaining, ended): (Vec<_>, Vec<_>) = tables.partition(|it| excluded.contains(it));

@@ -1,6 +1,7 @@
 //! Tests of the gaps of single outboxes.
 
 use super::*;
+use crate::model::Operations;
 use crate::relay::gaps::ledger::{Backfill, BackfillState};
 
 fn name(tenant: u32) -> TableName {
@@ -182,4 +183,33 @@ fn audit_of_an_altered_table_does_not_replace_the_gap_of_its_late_publication() 
     server.publication().altered_since_creation = vec![1];
     inspect(&mut process, &[1], &[], false);
     assert_eq!(server.observe(&mut process, CHECK), [true, false]);
+}
+
+#[test]
+fn gap_lasts_while_a_streamed_operation_is_wanted_but_unpublished() {
+    let inspect = |process: &mut Tracker, published, wanted| {
+        let tables = process.tables.iter().map(|(_, name)| (name, wanted));
+        process.operations.update(Some(published), tables);
+    };
+
+    for fix in [Operations::ALL, Operations::INSERTS] {
+        let mut server = Server::new(true);
+        let mut first = server.run();
+        for published in [Operations::INSERTS, Operations::ALL] {
+            inspect(&mut first, published, Operations::ALL);
+            assert!(server.observe(&mut first, CHECK).is_empty());
+        }
+        server.stop(first);
+
+        let mut second = process(2);
+        inspect(&mut second, Operations::INSERTS, Operations::ALL);
+        server.observe(&mut second, START);
+        assert_eq!(server.stored_gaps(), [gap("public.outbox", true)]);
+
+        second.on_connected(2);
+        server.set_holder(Some(2));
+        inspect(&mut second, fix, fix);
+        server.observe(&mut second, CHECK);
+        assert_eq!(server.stored_gaps(), [gap("public.outbox", false)]);
+    }
 }
