@@ -125,6 +125,7 @@ struct TranslatorSettings {
 }
 
 /// The configuration of an [`EventTranslator`].
+#[derive(Clone)]
 pub(crate) struct TranslatorConfig<'c> {
     pub(crate) router: router::RouterSettings,
     pub(crate) converters: convert::Options,

@@ -3,6 +3,7 @@
 mod advice;
 mod avro;
 mod azure;
+mod chain;
 mod containers;
 mod cosmos;
 mod cosmos_client;

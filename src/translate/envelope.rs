@@ -52,6 +52,7 @@ impl EnvelopeNames {
 }
 
 /// A record value that contains additional fields alongside the payload.
+#[derive(Clone)]
 pub(crate) struct Envelope {
     /// The table's source topic.
     source: String,
@@ -60,6 +61,7 @@ pub(crate) struct Envelope {
     version: Option<(usize, Column)>,
 }
 
+#[derive(Clone)]
 pub(crate) struct EnvelopeField {
     pub(crate) name: Arc<str>,
     pub(crate) index: usize,

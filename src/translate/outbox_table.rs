@@ -107,12 +107,10 @@ impl OutboxTableBuilder<'_> {
             Err(error) => return vec![table_error(&relation.table, error.into())],
         };
 
-        // Building stops at the first problem, so the columns are first examined one by one. A transform can
-        // give the converters something else.
-        let is_reshaped = self.chain.reshapes().any(|it| !it.is_unwrap());
+        // Building stops at the first problem, so the columns are first examined one by one.
         let mut problems: Vec<TableProblem> = self
             .encoded_columns(&plan)
-            .filter(|_| !is_reshaped)
+            .filter(|_| !self.can_change_types())
             .filter_map(|(converter, index)| self.encoder(converter, relation, index, facts).err())
             .collect();
         if problems.is_empty() {

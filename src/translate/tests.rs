@@ -1,6 +1,7 @@
 //! Tests for the records that the message options produce.
 
 mod metadata;
+mod paths;
 mod placeholders;
 mod routing_key;
 mod trace;
@@ -131,7 +132,10 @@ fn describe(translator: &mut EventTranslator, event: &Event<'_>) -> String {
 }
 
 fn record(config: TranslatorConfig<'_>, content: &str) -> String {
-    describe(&mut translator(config), &row(Some(content)))
+    let translators = paths::both_paths(config);
+    let [on_shortcut, in_chain] = translators.map(|mut it| describe(&mut it, &row(Some(content))));
+    assert_eq!(on_shortcut, in_chain);
+    on_shortcut
 }
 
 #[test]

@@ -57,8 +57,12 @@ impl TransformChain {
 
     /// Returns what happens to the changes that enter the chain with this topic.
     pub(crate) fn disposition(&self, source_topic: &str) -> Result<Disposition, MatchError> {
-        let insert = self.predict_any(source_topic, ValueKind::Change)?;
-        let sends_no_deletes = || self.has_router() || self.drops_deletes(source_topic, true);
+        // What passes the router by and is dropped later may be an outbox with a wrong predicate.
+        let router = self.router_index().filter(|_| self.has_router());
+        let steps = router.and_then(|index| self.steps.get(..=index));
+        let insert = self.outline(source_topic, ValueKind::Change);
+        let insert = follow(steps.unwrap_or(&self.steps), insert, route_anywhere)?;
+        let sends_no_deletes = || router.is_some() || self.drops_deletes(source_topic, true);
 
         Ok(if insert.is_routed {
             Disposition::Routed

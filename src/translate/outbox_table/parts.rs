@@ -17,6 +17,7 @@ use crate::translate::selected::KeyEncoder;
 use crate::translate::shortcut::{Effects, Shortcut};
 
 /// What the router builds a value from.
+#[derive(Clone)]
 pub(super) struct PayloadColumn {
     pub(super) column: Column,
     pub(super) name: Arc<str>,
@@ -38,9 +39,15 @@ impl OutboxTableBuilder<'_> {
         if !insert.is_routed {
             return Err(TableProblem::Bypassed { topic });
         }
-        if !insert.outline.needs_content {
-            let shortcut = self.shortcut((relation, facts), plan, payload, topic)?;
-            return Ok(RowPath::Shortcut(Box::new(shortcut)));
+
+        // Preparing the shortcut also shows whether the converters accept the router's parts.
+        let needs_content = insert.outline.needs_content;
+        if !needs_content || !self.can_change_types() {
+            let shortcut =
+                self.shortcut((relation, facts), plan, payload.clone(), topic.clone())?;
+            if !needs_content {
+                return Ok(RowPath::Shortcut(Box::new(shortcut)));
+            }
         }
 
         // Renaming the schema of a key from a JSON field would move released connectors' keys to other
@@ -61,6 +68,11 @@ impl OutboxTableBuilder<'_> {
             router: EventRouter::new(self.router.settings(), self.expansion),
             pipeline: Pipeline::new(chain, self.converters),
         })))
+    }
+
+    /// Returns whether a transform can give the converters other types than the router has produced.
+    pub(super) fn can_change_types(&self) -> bool {
+        self.chain.reshapes().any(|it| !it.is_unwrap())
     }
 
     fn row_fields(

@@ -250,7 +250,7 @@ async fn transform_chain_that_skips_messages_is_rejected() {
     never_matches.set("predicates.isTable.pattern", r"claims\.public\..*");
     never_matches.set("transforms.decode.predicate", "isTable");
     for (setup, expected) in [
-        (after_router, "runs after the event router"),
+        (after_router, "no event router follows decode"),
         (decoded_twice, "an earlier transform already parses"),
         (never_matches, "excludes topic claims.message"),
     ] {

@@ -139,3 +139,41 @@ fn describe(failure: TranslationFailure) -> String {
         other => format!("{other:?}"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the heartbeat record of a connector whose router is followed by this transform of keys.
+    fn record(class: &str, field: &str) -> Option<HeartbeatRecord> {
+        let text = format!(
+            "name=shop
+            connector.class=io.debezium.connector.postgresql.PostgresConnector
+            database.hostname=db
+            database.user=relay
+            database.dbname=shop
+            bootstrap.servers=kafka:9092
+            topic.prefix=shop
+            heartbeat.interval.ms=1000
+            transforms=outbox,key
+            transforms.outbox.type=io.debezium.transforms.outbox.EventRouter
+            transforms.key.type=org.apache.kafka.connect.transforms.{class}$Key
+            transforms.key.field={field}"
+        );
+        let file = tempfile::NamedTempFile::with_suffix(".properties").unwrap();
+        std::fs::write(&file, text).unwrap();
+
+        let loaded = config::load_connector(file.path(), None, &[], &Default::default());
+        let config = loaded.unwrap().config;
+        HeartbeatRecord::new(config.heartbeat.as_ref().unwrap(), &config).unwrap()
+    }
+
+    #[test]
+    fn heartbeat_is_transformed_or_left_out_if_a_transform_rejects_it() {
+        let mut heartbeat = record("ExtractField", "serverName").unwrap();
+        let [key, _] = heartbeat.try_serialize().unwrap();
+        assert_eq!(key.as_deref(), Some(&b"shop"[..]));
+
+        assert!(record("ExtractField", "id").is_none());
+    }
+}

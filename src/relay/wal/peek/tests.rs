@@ -1,6 +1,7 @@
 //! Compares the records for stored pgoutput with Debezium's; see `tests/golden/README.md`.
 
 mod avro;
+mod chain;
 #[path = "../../../../tests/golden/compare.rs"]
 #[allow(dead_code, reason = "shared with the integration tests")]
 mod compare;
@@ -164,8 +165,8 @@ async fn differences_on_both_paths(
     for list in ["transforms", "predicates"] {
         connector[list] = format!("{},never", connector[list].as_str().unwrap_or_default()).into();
     }
-    connector["transforms.never.type"] = format!("{PACKAGE}.HoistField$Value").into();
-    connector["transforms.never.field"] = "never".into();
+    connector["transforms.never.type"] = format!("{PACKAGE}.SetSchemaMetadata$Value").into();
+    connector["transforms.never.schema.name"] = "never".into();
     connector["transforms.never.predicate"] = "never".into();
     connector["predicates.never.type"] = format!("{PACKAGE}.predicates.TopicNameMatches").into();
     connector["predicates.never.pattern"] = "never".into();

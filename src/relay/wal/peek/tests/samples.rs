@@ -40,7 +40,7 @@ fn load_sample(name: &str, worker: Option<&Path>, settings: &[&str]) -> Connecto
 
 /// Returns the stream for the two events that each sample was recorded with. The second has no
 /// payload.
-fn two_events(aggregate_type: &str) -> StoredCase {
+pub(super) fn two_events(aggregate_type: &str) -> StoredCase {
     let columns = [
         ("id", TypeOid::UUID, -1, true),
         ("aggregatetype", TypeOid::VARCHAR, 259, true),
