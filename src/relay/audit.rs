@@ -343,11 +343,13 @@ impl Audit {
                 continue;
             }
 
-            if *near_match == NearMatch::Deleted {
+            if *near_match == NearMatch::Withdrawn {
                 // That delete was the row's own, and so was the insert before it.
                 self.counts.delivered += 1;
             } else {
-                self.has_unmatched_rows |= search.reader.is_some() && search.denied.is_empty();
+                let has_record = matches!(near_match, NearMatch::Updated | NearMatch::Deleted);
+                self.has_unmatched_rows |=
+                    !has_record && search.reader.is_some() && search.denied.is_empty();
                 self.counts.removed += 1;
                 *self.doubts.entry(Doubt::Changed).or_default() += 1;
             }

@@ -53,6 +53,8 @@ pub(super) enum NearMatch {
     /// An update of the row.
     Updated,
     /// The insert and the delete of a row with its key.
+    Withdrawn,
+    /// Only such a delete.
     Deleted,
 }
 
@@ -63,6 +65,8 @@ impl NearMatch {
         } else if row.has(Flag::Updated) {
             Self::Updated
         } else if row.has(Flag::Withdrawn) {
+            Self::Withdrawn
+        } else if row.has(Flag::Deleted) {
             Self::Deleted
         } else {
             Self::None
@@ -356,16 +360,16 @@ mod tests {
             ("c|cdd", false, None),
             ("u|c", false, None),
             ("cd.c", false, None),
-            ("dd", false, Some(NearMatch::None)),
-            ("d|c", false, Some(NearMatch::None)),
+            ("dd", false, Some(NearMatch::Deleted)),
+            ("d|c", false, Some(NearMatch::Deleted)),
             (".d", false, Some(NearMatch::None)),
             ("u", false, Some(NearMatch::Updated)),
             (".u", false, Some(NearMatch::Updated)),
-            ("cudd", false, Some(NearMatch::Deleted)),
+            ("cudd", false, Some(NearMatch::Withdrawn)),
             ("Cc", true, None),
             ("Cu", true, None),
             ("CU", true, Some(NearMatch::OtherContent)),
-            ("Cd", true, Some(NearMatch::None)),
+            ("Cd", true, Some(NearMatch::Deleted)),
         ] {
             let entry = RowEntry::new(row, compares_values.then_some(&change('c')));
             let mut ledger = Ledger::new(vec![entry], Shard::ALL);
