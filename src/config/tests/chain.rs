@@ -1,5 +1,6 @@
 //! Tests of what is predicted about a chain of transforms before there is a row.
 
+use super::drop_in::assert_one;
 use super::*;
 use crate::model::Disposition;
 use crate::router::{TransformChain, ValueKind};

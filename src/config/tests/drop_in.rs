@@ -5,7 +5,7 @@ use crate::convert::Schema;
 use crate::router::{ConnectRecord, Part, TransformChain, TransformError};
 
 #[track_caller]
-fn assert_one(findings: &[String], expected: &str) {
+pub(super) fn assert_one(findings: &[String], expected: &str) {
     assert!(
         matches!(findings, [it] if it.contains(expected)),
         "{findings:?}"
