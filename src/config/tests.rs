@@ -26,6 +26,7 @@ mod rabbitmq;
 mod readers;
 mod registration;
 mod released;
+mod reshape;
 mod runtime;
 mod scripts;
 mod secrets;

@@ -80,8 +80,10 @@ fn place_by_column<'c>(
         .unwrap_or_default()
         .split(',')
         .map(str::trim);
-    let router =
-        aliases.find(|alias| current(&format!("transforms.{alias}.type")) == Some(EVENT_ROUTER));
+    let router = aliases.find(|alias| {
+        let class = current(&format!("transforms.{alias}.type"));
+        matches!(class, Some(EVENT_ROUTER | "EventRouter"))
+    });
     let alias = router.unwrap_or("outbox");
 
     let mut lines = Vec::new();
