@@ -21,7 +21,7 @@ impl EventTranslator {
         }
     }
 
-    pub(crate) fn is_unrouted(&self, event: &Event<'_>) -> bool {
+    pub(crate) fn is_change(&self, event: &Event<'_>) -> bool {
         self.as_change(event).is_some()
     }
 

@@ -160,7 +160,7 @@ fn visit_event<T>(
     visit: &mut impl FnMut(AuditedRow<'_>) -> T,
 ) -> Result<T, Failure> {
     let id = &*translator.row_id(event).unwrap_or_default();
-    let is_unrouted = translator.is_unrouted(event);
+    let is_unrouted = translator.is_change(event);
     let row_hash = IdHash::of_row(translator, event);
     let mut columns = table.table.relation.columns.iter().enumerate();
     let time_column = columns.find(|(_, column)| table.time_column.as_ref() == Some(&column.name));
@@ -261,7 +261,7 @@ pub(super) fn digest_of(
     event: &Event<'_>,
 ) -> Option<Digest> {
     let id = &*translator.row_id(event).unwrap_or_default();
-    let changes = translator.is_unrouted(event).then_some(changes);
+    let changes = translator.is_change(event).then_some(changes);
     match with_record(translator, event, |record| {
         Some(read_own_record(id, &record?, changes).0)
     }) {

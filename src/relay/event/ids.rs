@@ -31,7 +31,7 @@ impl IdHash {
 
     /// Hashes a row's ID together with its key and payload, because IDs need not be unique.
     pub(crate) fn of_row(translator: &EventTranslator, event: &Event<'_>) -> Option<Self> {
-        if translator.is_unrouted(event) {
+        if translator.is_change(event) {
             let mut hasher = FixedState::default().build_hasher();
             translator.hash_change(event, &mut hasher);
             return Some(Self(hasher.finish()));

@@ -102,7 +102,7 @@ impl StreamDecoder<'_> {
             at: position.lsn,
             part,
             operation: match event {
-                Event::Row(row) if self.translator.is_unrouted(event) => Some(row.operation),
+                Event::Row(row) if self.translator.is_change(event) => Some(row.operation),
                 _ => None,
             },
             record,
