@@ -73,7 +73,10 @@ pub(super) fn check_outbox(
 fn check_structure(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Finding> {
     let mut findings = Vec::from_iter(check_child_tables(outbox, config));
     if config.source.tables.is_unrouted(&outbox.table.name) {
-        findings.extend(unrouted::findings(outbox, config));
+        let fix = "correct the transforms or the converters, or list a column that no consumer needs in \
+                   column.exclude.list";
+        findings.extend(check_translation(outbox, config, fix));
+        findings.extend(unrouted::check_key(outbox, config));
     } else {
         findings.extend(check_columns(outbox, config));
         findings.extend(check_primary_key(outbox, config));
@@ -246,6 +249,14 @@ fn check_columns(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Finding
     {
         return missing_columns;
     }
+
+    let fix = "configure the router to use a different column, or change the column's type together with the application";
+    check_translation(outbox, config, fix)
+}
+
+/// Checks that the table's rows can become records. `fix` is the advice if they cannot.
+fn check_translation(outbox: &OutboxFacts, config: &PostgresSettings, fix: &str) -> Vec<Finding> {
+    let relation = outbox.relation();
     let translator = EventTranslator::new(translation::rules(config, &[]));
     // This error is not caused by the table, and `run` reports it separately.
     let Ok(translator) = translator else {
@@ -256,21 +267,15 @@ fn check_columns(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Finding
         let mut findings = translator.check_placeholders(&relation, &outbox.facts);
         let columns = translator.differing_defaults(&relation, &outbox.facts);
         findings.extend(columns.iter().map(|name| default_finding(&relation, name)));
-        findings.extend(translator.check_message_ids(&relation));
-        findings.extend(translator.check_trace_columns(&relation));
+        if !config.source.tables.is_unrouted(&relation.table) {
+            findings.extend(translator.check_message_ids(&relation));
+            findings.extend(translator.check_trace_columns(&relation));
+        }
         return findings;
     }
     problems
         .into_iter()
-        .map(|problem| {
-            Finding::error(
-                format!("{problem}."),
-                advice(
-                    "configure the router to use a different column, or change the column's type together with the application",
-                ),
-            )
-            .defer_to_stream()
-        })
+        .map(|problem| Finding::error(format!("{problem}."), advice(fix)).defer_to_stream())
         .collect()
 }
 

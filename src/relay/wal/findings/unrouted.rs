@@ -1,29 +1,11 @@
-//! Findings about the columns and the key of a table that is sent without the event router.
+//! Findings about the key of a table that is sent without the event router.
 
 use crate::config::PostgresSettings;
 use crate::model::advice;
 use crate::model::finding::Finding;
-use crate::relay::event::translation;
 use crate::source::postgres::OutboxFacts;
-use crate::translate::EventTranslator;
 
-pub(super) fn findings(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Finding> {
-    const FIX: &str = "correct the transforms or the converters, or list a column that no consumer needs in \
-                       column.exclude.list";
-
-    // This error is not caused by the table, and `run` reports it separately.
-    let Ok(translator) = EventTranslator::new(translation::rules(config, &[])) else {
-        return Vec::new();
-    };
-
-    let problems = translator.problems(&outbox.relation(), &outbox.facts);
-    let errors = problems
-        .into_iter()
-        .map(|problem| Finding::error(format!("{problem}."), advice(FIX)).defer_to_stream());
-    errors.chain(check_key(outbox, config)).collect()
-}
-
-fn check_key(outbox: &OutboxFacts, config: &PostgresSettings) -> Option<Finding> {
+pub(super) fn check_key(outbox: &OutboxFacts, config: &PostgresSettings) -> Option<Finding> {
     let table = &outbox.table.name;
     if !outbox.primary_key {
         return Some(Finding::warning(
