@@ -16,6 +16,7 @@ use crate::relay::stop::Stop;
 use crate::source::postgres::{
     OutboxFacts, RowSelection, SlotReader, SlotServer, SourceOptions, StreamFacts,
 };
+use crate::source::table::Table;
 use crate::translate::EventTranslator;
 
 /// The interval between progress messages.
@@ -180,6 +181,24 @@ impl InitialSnapshot<'_> {
         Ok(stream)
     }
 
+    /// Returns the table to read. Like Debezium's, a snapshot without the router also has the
+    /// generated columns, which the stream lacks. A publication's column list still applies.
+    fn to_table(&self, outbox: &OutboxFacts, stream: &StreamFacts) -> Table {
+        let publication = stream.publication.as_ref();
+        let published = publication.and_then(|publication| publication.published_as(outbox));
+        let has_column_list = published
+            .iter()
+            .flatten()
+            .any(|table| table.has_column_list);
+
+        let mut table = outbox.to_table();
+        if self.source.tables.is_unrouted(&outbox.table.name) && !has_column_list {
+            let columns = outbox.columns.iter().map(|column| column.column.clone());
+            table.relation.columns = columns.collect();
+        }
+        table
+    }
+
     async fn send_rows(
         &mut self,
         reader: &dyn SlotReader,
@@ -203,7 +222,10 @@ impl InitialSnapshot<'_> {
             }
         });
         let selections: Vec<RowSelection> = selections.collect();
-        let tables: Vec<_> = outboxes.iter().map(|outbox| outbox.to_table()).collect();
+        let tables: Vec<_> = outboxes
+            .iter()
+            .map(|outbox| self.to_table(outbox, &stream))
+            .collect();
 
         let can_show_source = translator.can_show_source();
         let sender = EventSender {

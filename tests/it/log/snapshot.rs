@@ -238,3 +238,34 @@ async fn rejected_dead_letter_aborts_snapshot_but_not_other_connectors() {
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     assert_eq!(database.slot_column("slot_name").await, None);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn envelopes_follow_the_table_list_and_have_generated_columns() {
+    let database = TestDatabase::empty(Services::shared()).await;
+    let sql = "CREATE TABLE a (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) STORED);
+               CREATE TABLE b (LIKE a INCLUDING ALL);
+               CREATE TABLE emptied (LIKE a INCLUDING ALL);
+               INSERT INTO a VALUES (1); INSERT INTO b VALUES (1);
+               INSERT INTO emptied VALUES (1); DELETE FROM emptied";
+    database.execute(sql).await;
+
+    let mut setup = Setup::minimal(&database);
+    setup.set("topic.prefix", &database.name);
+    setup.set("table.include.list", "public.b,public.a,public.emptied");
+    setup.set(
+        "value.converter",
+        "org.apache.kafka.connect.json.JsonConverter",
+    );
+    setup.set("value.converter.schemas.enable", "false");
+    let _outboxd = setup.start().await;
+
+    for (table, marker) in [("b", "first"), ("a", "last")] {
+        let topic = format!("{}.public.{table}", database.name);
+        let records = topic::read_until(&database.services.kafka, &topic, |records| {
+            !records.is_empty()
+        });
+        let value: serde_json::Value = serde_json::from_str(&records[0].value_text()).unwrap();
+        assert_eq!(value["source"]["snapshot"], marker);
+        assert_eq!(value["after"]["twice"], 2);
+    }
+}
