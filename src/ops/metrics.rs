@@ -256,7 +256,7 @@ slot: SlotMetrics::register(name),
             DeadLetter => self.handles.dead_letters.increment(events),
             Operator => self.handles.skipped_events.increment(events),
             OtherTable | IgnoredTable | OtherMessage | Update | Transform | NullValue
-            | NotInSnapshot | Unroutable | AcceptedGap => {}
+            | SkippedOperation | NotInSnapshot | Unroutable | AcceptedGap => {}
         }
     }
 
