@@ -163,6 +163,8 @@ struct Event {
     is_cleaned: bool,
     /// Whether a stored gap covers it, a user has given it up, or the database itself has lost it.
     is_excused: bool,
+    /// Whether the position passed it while its table was not listed. It then needs a gap instead.
+    was_confirmed_unlisted: bool,
     may_be_passed: bool,
     deliveries: usize,
     /// The number of deliveries that documented causes explain.
@@ -207,6 +209,7 @@ impl Oracle {
             has_record: false,
             is_cleaned: false,
             is_excused: false,
+            was_confirmed_unlisted: false,
             may_be_passed: is_poison && (has_dead_letters || passes_refused),
             deliveries: 0,
             max_deliveries: 1,
@@ -363,11 +366,15 @@ impl Oracle {
     }
 
     /// Judges that an event is confirmed or marked.
-    pub(super) fn on_confirmed(&self, number: EventNumber) -> Verdict {
-        match self.is_owed(number) {
-            true => Err(Violation::ConfirmedEarly(number)),
-            false => Ok(()),
+    pub(super) fn on_confirmed(&mut self, number: EventNumber) -> Verdict {
+        let is_listed = self.is_listed(self.row(number).table);
+        let event = &mut self.events[number];
+        event.was_confirmed_unlisted |= !is_listed;
+
+        if !event.was_confirmed_unlisted && self.is_owed(number) {
+            return Err(Violation::ConfirmedEarly(number));
         }
+        Ok(())
     }
 
     /// Judges that outboxd has deleted a row.

@@ -494,7 +494,15 @@ impl ChangeSession for LogSession {
                 }
             })
         });
-        read.await
+        let result = read.await;
+
+        // A long wait for the broker closes the stream (rule R11). The other replica can then take
+        // over within a transaction.
+        let world = &link.process.world;
+        if result.is_err() && world.options.replicas > 1 {
+            world.on_cause(Fault::Disconnect);
+        }
+        result
     }
 }
 
