@@ -40,6 +40,13 @@ impl Gaps {
             Occasion::Start { .. } => Some(self.0.start.lock().await),
         };
         let (mut opened, now) = self.judge(database, occasion).await?;
+        if occasion != Occasion::Check && is_held_by_relay(&now) {
+            return Err(SourceError::NotYet(format!(
+                "another relay has just begun to read replication slot {}, which needs no action if it is \
+                 a replica of this connector",
+                self.source().slot
+            )));
+        }
 
         let mut outcome = Ok(());
         let is_left_to_sync = occasion == Occasion::Check && self.store().is_topic();
@@ -300,6 +307,10 @@ impl Gaps {
             "The slot's final position was not stored, so the next start may audit as after a crash: {reason}."
         );
     }
+}
+
+pub(super) fn is_held_by_relay(now: &Observation) -> bool {
+    now.slot.as_ref().is_some_and(|slot| slot.is_held_by_relay)
 }
 
 fn load(tracker: &mut Tracker, now: &Observation, state: State) {

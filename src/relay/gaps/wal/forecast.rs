@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use super::check::is_held_by_relay;
 use super::{Gaps, Occasion, WalStore};
 use crate::ops::{ConnectorInfo, Monitor};
 use crate::relay::gaps::ledger::Gap;
-use crate::source::postgres::{NetworkServer, Observation, SlotSession, SourceError};
+use crate::source::postgres::{NetworkServer, SlotSession, SourceError};
 
 impl Gaps {
     /// Returns a handle that belongs to no running connector.
@@ -51,8 +52,4 @@ impl Gaps {
         );
         Ok(gaps)
     }
-}
-
-fn is_held_by_relay(now: &Observation) -> bool {
-    now.slot.as_ref().is_some_and(|slot| slot.is_held_by_relay)
 }

@@ -224,6 +224,7 @@ impl Tracker {
         let holder = self.phase.reader_of(slot);
         let (reader, slot_gap) = match occasion {
             Occasion::Check => (holder, None),
+            Occasion::Start { .. } if slot.is_held_by_relay => (holder, None),
             Occasion::Start { is_takeover } => {
                 (Reader::ThisProcess, self.take_slot(slot, now, is_takeover))
             }
@@ -270,7 +271,10 @@ impl Tracker {
         if self.outboxes.known.is_none() {
             self.update_known_tables();
         }
-        self.streamed.resume(Lsn::ZERO);
+        // A snapshot sends the rows that are written until the slot exists, without listing them.
+        if !self.settings.wants_earlier_rows {
+            self.streamed.resume(Lsn::ZERO);
+        }
     }
 
     /// Accepts the slot's position if a relay is reading it, and moves the marks along.

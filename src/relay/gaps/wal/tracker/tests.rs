@@ -182,6 +182,38 @@ fn slot_moved_after_clean_stop_opens_gap_at_first_unread_transaction() {
     }
 }
 
+#[test]
+fn replica_that_loses_the_race_for_the_slot_opens_no_gap() {
+    let mut server = Server::new(true);
+    server.run();
+    server.deliver();
+
+    let mut loser = process(2);
+    loser.load(server.stored.clone(), true);
+    assert!(loser.observe(&server.now, START, true).is_empty());
+    assert!(loser.phase.is_idle());
+}
+
+#[test]
+fn rows_of_a_snapshot_are_not_known_to_be_unsent() {
+    for has_snapshot in [false, true] {
+        let mut server = Server::new(true);
+        let mut first = process(1);
+        first.settings.wants_earlier_rows = has_snapshot;
+        let slot = server.now.slot.take();
+        let before_slot = server.now.log_end;
+        server.observe(&mut first, CHECK);
+
+        server.commit();
+        server.now.slot = slot;
+        server.advance_slot();
+        server.observe(&mut first, START);
+
+        assert_eq!(first.streamed.is_complete_from(before_slot), !has_snapshot);
+        assert!(first.streamed.is_complete_from(server.now.log_end));
+    }
+}
+
 /// The new server gives the IDs of the lost transactions to others.
 #[test]
 fn failover_before_the_first_start_does_not_shorten_a_later_gap() {
