@@ -181,15 +181,17 @@ impl Case {
         setup.worker = Some(WORKER.to_owned());
         // Handshakes would be a large part of a case, and the other tests use TLS.
         setup.set("database.sslmode", "disable");
+        setup.connector.remove("publication.autocreate.mode");
         let connector = self.recording["connector"]
             .as_object()
             .expect("the connector should be an object");
+        let autocreate_mode = &self.recording["connector"]["publication.autocreate.mode"];
         for (key, value) in connector {
             let value = value.as_str().expect("each setting should be a string");
             match key.as_str() {
                 "slot.name" => {}
                 // Keep the name of a publication that is deliberately missing.
-                "publication.name" if connector["publication.autocreate.mode"] != "disabled" => {}
+                "publication.name" if autocreate_mode != "disabled" => {}
                 _ => setup.set(key, value),
             }
         }
