@@ -12,7 +12,7 @@ use crate::support::role::Role;
 use crate::support::services::Services;
 use crate::support::{eventually, topic};
 
-/// A connector that sends envelopes to one topic. The key's order is not that of the table.
+/// A connector that sends envelopes. The key's order is not that of the table.
 struct Site {
     relay: Relay,
     wal: Wal,
@@ -26,8 +26,8 @@ impl Site {
         let tables = "
             CREATE TABLE outbox (tenant text DEFAULT 'a', id int, note text, day date DEFAULT '2026-01-01',
                                  PRIMARY KEY (id, tenant, day));
-            CREATE TABLE keyless (note text);
-            ALTER TABLE keyless REPLICA IDENTITY FULL";
+            CREATE TABLE only_keyless (note text);
+            ALTER TABLE only_keyless REPLICA IDENTITY FULL";
         wal.execute_as_application(tables).await;
 
         let mut setup = wal.connector();
@@ -110,13 +110,13 @@ fn counts(audit: &Value) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_insert_of_a_key_proves_its_row() {
     let mut site = Site::new().await;
-    site.wal.enable("keyless", &site.relay.setup).await;
+    site.wal.enable("only_keyless", &site.relay.setup).await;
     site.relay
         .setup
-        .set("table.include.list", "public.outbox,public.keyless");
+        .set("table.include.list", "public.outbox,public.only_keyless");
     site.start().await;
     site.deliver(
-        "INSERT INTO outbox VALUES ('a', 1), ('a', 2), ('b,c', 3), ('a', 4); INSERT INTO keyless VALUES ('kept');
+        "INSERT INTO outbox VALUES ('a', 1), ('a', 2), ('b,c', 3), ('a', 4); INSERT INTO only_keyless VALUES ('kept');
          UPDATE outbox SET note = 'marked' WHERE id = 1; DELETE FROM outbox WHERE id IN (2, 4)",
     )
     .await;
@@ -150,7 +150,7 @@ async fn only_the_insert_of_a_key_proves_its_row() {
 
     // Nothing links an updated row without a key to its record.
     site.wal
-        .execute_as_application("UPDATE keyless SET note = 'marked'")
+        .execute_as_application("UPDATE only_keyless SET note = 'marked'")
         .await;
     let audit = site.ask("audit", &["--all"]);
     assert_eq!(counts(&audit), json!([5, 1, 0, 1]), "{audit}");
