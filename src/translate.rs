@@ -69,6 +69,7 @@ use row_encoder::RowEncoder;
 use selected::SelectedHeaders;
 use tables::{StreamTable, StreamTables};
 
+pub(crate) use change::excluded_key_column;
 pub(crate) use event::Event;
 pub(crate) use event_row::{ChangePart, EventRow, Operation, ReplicationOrigin};
 pub(crate) use large_objects::LargeObjectColumn;

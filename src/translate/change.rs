@@ -17,6 +17,7 @@ use crate::convert::{self, ConvertError, Data, Schema};
 use crate::model::{ChangeOptions, Operations, Relation, SourceTopics, TableFacts};
 use crate::router::{ConnectRecord, ENVELOPE_SUFFIX, Part, RecordHeader};
 use format::EnvelopeFormat;
+pub(crate) use key::excluded_key_column;
 use row_struct::{RowStruct, RowVersion, is_listed};
 
 /// The header of a key change's delete and tombstone.

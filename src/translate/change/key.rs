@@ -1,5 +1,6 @@
 //! Selects the columns of a change event's key.
 
+use super::row_struct::is_listed;
 use crate::convert::UnsupportedType;
 use crate::model::{ChangeOptions, Relation, TableFacts};
 use crate::translate::problem::TableProblem;
@@ -43,6 +44,19 @@ pub(super) fn primary_key(relation: &Relation, facts: &TableFacts) -> Vec<usize>
     let columns = relation.columns.iter().enumerate();
     let identity = columns.filter(|(_, column)| column.is_key);
     identity.map(|(index, _)| index).collect()
+}
+
+/// Returns a column that is in the records' keys, but not in their rows.
+pub(crate) fn excluded_key_column(
+    relation: &Relation,
+    facts: &TableFacts,
+    options: &ChangeOptions,
+) -> Option<String> {
+    let key = record_key(relation, facts, options).ok()?;
+    key.into_iter()
+        .filter_map(|index| relation.columns.get(index))
+        .find(|column| matches!(is_listed(&relation.table, &column.name, options), Ok(false)))
+        .map(|column| column.name.clone())
 }
 
 fn indexes(relation: &Relation, names: &[String]) -> Vec<usize> {

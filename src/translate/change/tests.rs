@@ -138,6 +138,18 @@ fn columns_that_get_one_name_are_refused() {
 }
 
 #[test]
+fn excluded_column_is_reported_only_if_it_is_in_the_key() {
+    let (relation, mut facts) = built_in(TypeOid::TEXT);
+    let mut options = ChangeOptions::default();
+    exclude_value(&mut options);
+    assert_eq!(excluded_key_column(&relation, &facts, &options), None);
+
+    facts.primary_key.push("value".to_owned());
+    let column = excluded_key_column(&relation, &facts, &options);
+    assert_eq!(column.as_deref(), Some("value"));
+}
+
+#[test]
 fn unchanged_out_of_line_key_is_no_key_change() {
     let table = build(&built_in(TypeOid::TEXT), |_| {}).unwrap();
     assert_eq!(

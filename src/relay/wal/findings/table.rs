@@ -77,6 +77,7 @@ fn check_structure(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Findi
                    column.exclude.list";
         findings.extend(check_translation(outbox, config, fix));
         findings.extend(unrouted::check_key(outbox, config));
+        findings.extend(unrouted::check_snapshot_key(outbox, config));
     } else {
         findings.extend(check_columns(outbox, config));
         findings.extend(check_primary_key(outbox, config));

@@ -3,7 +3,8 @@
 use crate::config::PostgresSettings;
 use crate::model::advice;
 use crate::model::finding::Finding;
-use crate::source::postgres::OutboxFacts;
+use crate::source::postgres::{OutboxFacts, SnapshotMode};
+use crate::translate::excluded_key_column;
 
 pub(super) fn check_key(outbox: &OutboxFacts, config: &PostgresSettings) -> Option<Finding> {
     let table = &outbox.table.name;
@@ -37,5 +38,28 @@ pub(super) fn check_key(outbox: &OutboxFacts, config: &PostgresSettings) -> Opti
              Debezium, the key of a delete and of its tombstone lacks that value."
         ),
         advice("if consumers act on deletes, add the column to the table's replica identity"),
+    ))
+}
+
+/// Reports a key that differs from Debezium's in a snapshot, where Debezium's would separate a row
+/// from its later changes.
+pub(super) fn check_snapshot_key(
+    outbox: &OutboxFacts,
+    config: &PostgresSettings,
+) -> Option<Finding> {
+    if config.source.snapshot == SnapshotMode::NoData {
+        return None;
+    }
+
+    let table = &outbox.table.name;
+    let column = excluded_key_column(&outbox.relation(), &outbox.facts, &config.changes)?;
+    Some(Finding::warning(
+        format!(
+            "Column '{column}' of table {table} is in the key, but the column lists leave it out. In a snapshot, \
+             Debezium's keys lack its value, whereas outboxd sends the same keys as for later changes."
+        ),
+        advice(
+            "include the column, or set snapshot.mode=no_data if the rows from before the first start need not be sent",
+        ),
     ))
 }
