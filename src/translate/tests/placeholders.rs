@@ -103,7 +103,8 @@ fn only_a_first_number_in_the_range_of_large_objects_is_reported() {
         translator
             .register_relation(&relation(), &TableFacts::default())
             .unwrap();
-        let Ok(Some(table)) = translator.tables.outbox_to_encode(RelationId(1)) else {
+        let Ok(StreamTable::Outbox(table)) = translator.tables.table_to_encode(RelationId(1))
+        else {
             panic!("the table is not an outbox");
         };
         let reported = payloads.map(|payload| {
