@@ -1,5 +1,9 @@
 //! Compares change envelopes, flat rows and field transforms with recordings of Debezium.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+
 use super::case::Case;
 use super::compare::{self, Expected};
 use super::{avro, golden_dir, run_concurrently, selected_cases, varying};
@@ -47,6 +51,7 @@ async fn replay(name: &str) -> Option<String> {
 
     let mut actual = case.run_with(&setup, &database, &prefix).await;
     let mut recording = case.recording;
+    correct_keys(&mut recording);
     varying::mask_records(&mut actual.records, &database.name);
     varying::mask_recording(&mut recording);
 
@@ -54,6 +59,16 @@ async fn replay(name: &str) -> Option<String> {
         return avro::find_difference(&recording, actual, &prefix).await;
     }
     compare::difference(&Expected::from_recording(&recording), &actual)
+}
+
+/// Replaces the keys that Debezium sent by mistake.
+fn correct_keys(recording: &mut Value) {
+    for record in recording["records"].as_array_mut().unwrap() {
+        let text = record["correct_key"]["text"].as_str();
+        if let Some(key) = text.map(|text| STANDARD.encode(text)) {
+            record["key"] = key.into();
+        }
+    }
 }
 
 fn topic_prefix(case: &Case) -> &str {
