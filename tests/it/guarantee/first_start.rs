@@ -5,6 +5,7 @@
 //! may send a row twice, from the snapshot and from the log.
 
 use super::deployment::{Deployment, OUTBOX, Rows};
+use super::form::Form;
 use super::oracle::Process;
 use super::source::Source;
 use crate::support::services::DedicatedKafka;
@@ -15,8 +16,21 @@ const NO_OUTBOX: &[&str] = &["table_awaited", "table_missing"];
 pub async fn table_comes_later(source: Box<dyn Source>) {
     let mut deployment = Deployment::new(source).await;
     deployment.allow_duplicates();
+    if deployment.source.form() == Form::Routed {
+        return migrate_after_the_start(deployment).await;
+    }
 
-    migrate_after_the_start(deployment).await;
+    // outboxd publishes deletes only once the table exists, so a gap covers the time before.
+    deployment.try_to_start(NO_OUTBOX).await;
+    deployment.create_outbox(OUTBOX).await;
+    deployment.write(OUTBOX, 1, Rows::Deleted).await;
+    deployment.write(OUTBOX, 1, Rows::Kept).await;
+    deployment.wait_for_last_event().await;
+    deployment.write(OUTBOX, 1, Rows::Kept).await;
+
+    deployment.repair_gaps().await;
+    deployment.close_remaining_gaps();
+    deployment.assert_delivered().await;
 }
 
 pub async fn table_comes_later_without_snapshot(source: Box<dyn Source>) {

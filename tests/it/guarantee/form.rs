@@ -67,6 +67,8 @@ impl Form {
                     ("key.converter", JSON_CONVERTER),
                     ("value.converter", JSON_CONVERTER),
                     ("outboxd.debezium.version", "3.6"),
+                    // A batch beyond the topic's limit would be sent again, with duplicates.
+                    ("producer.override.batch.size", "10000"),
                 ],
                 "order",
             ),

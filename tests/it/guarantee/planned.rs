@@ -2,6 +2,7 @@
 //! once, so only the log has the events.
 
 use super::deployment::{Deployment, OUTBOX, Rows, find_between};
+use super::form::Form;
 use super::relay::Verdict;
 use super::source::{Loss, Source};
 use crate::support::missing_events::run_as_printed;
@@ -163,7 +164,10 @@ pub async fn connector_switches_to_polling(source: Box<dyn Source>) {
 pub async fn connector_is_renamed(source: Box<dyn Source>) {
     let mut deployment = stopped_with_backlog(source).await;
     deployment.set("name", "renamed");
-    deployment.set("topic.prefix", &format!("{}_new", deployment.source.name()));
+    // Without the router, the prefix is a part of the destination.
+    if deployment.source.form() == Form::Routed {
+        deployment.set("topic.prefix", &format!("{}_new", deployment.source.name()));
+    }
     deployment.set("snapshot.mode", "no_data");
     deployment.start().await;
     deliver_one_more(&mut deployment).await;

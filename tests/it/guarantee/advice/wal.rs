@@ -7,6 +7,7 @@ mod unread_slot;
 
 use super::{Step, fix_below};
 use crate::guarantee::deployment::{Deployment, OUTBOX, Rows};
+use crate::guarantee::form::Form;
 use crate::guarantee::source::{Publication, Wal};
 use crate::support::missing_events::run_as_printed;
 use crate::support::role::Role;
@@ -14,8 +15,9 @@ use crate::support::services::{Services, scratch_dir, skip_before_postgres};
 
 /// Returns a connector that has never run, after [`administer`] has run `sql`. The application owns the
 /// outbox, and the connector's role has only REPLICATION, SELECT and a publication of the inserts.
+/// The advice for other operations differs, so it always has the router.
 async fn deployment_after(sql: &str) -> Deployment {
-    let source = Wal::with_role(Publication::OfOutboxes, Role::Owner).await;
+    let source = Wal::with_form(Publication::OfOutboxes, Role::Owner, Form::Routed).await;
     let deployment = Deployment::new(Box::new(source)).await;
     deployment.create_outbox(OUTBOX).await;
     administer(&deployment, sql).await;
