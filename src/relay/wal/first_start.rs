@@ -80,7 +80,11 @@ impl<'c> FirstStart<'c> {
         }
 
         self.status.set_awaited_table(None);
-        if self.has_waited() {
+
+        // A start that was refused for lack of a table has covered nothing either. With wanted
+        // updates, no audit could close a gap for that time.
+        let has_nothing = stream.slot.is_none() && stream.publication.is_none();
+        if self.has_waited() || has_nothing && !self.config.source.tables.has_router() {
             self.gaps.on_first_outbox();
         }
     }

@@ -55,7 +55,7 @@ impl<'c> TableWait<'c> {
     }
 
     pub(super) fn has_begun(&self) -> bool {
-        self.held.is_some()
+        self.held.is_some() || self.needs_snapshot
     }
 
     /// Returns once the preflight has to run again, usually because an outbox exists. The session

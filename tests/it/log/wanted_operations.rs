@@ -72,6 +72,8 @@ async fn awaited_table_is_published_alone_with_every_operation() {
     let writes = "UPDATE events SET body = 'b'; DELETE FROM events; DELETE FROM keyless";
     run_as_application(&database, writes).await;
     assert_operations(&database, "events", "rud-");
+    let gaps = setup.run_subcommand(&["gaps", "list"], &[]);
+    gaps.assert_exit(0, &[]);
     assert_eq!(outboxd.stop().await, 0);
 }
 
