@@ -190,7 +190,8 @@ impl Failure {
         transaction: Option<Lsn>,
         stream: &ReplicationStream,
     ) -> Self {
-        let is_server_error = matches!(error, SourceError::Server { .. });
+        // Skipping the transaction would not cure the failure of a catalog query.
+        let is_server_error = ReplicationStream::has_reported(&error);
         match transaction {
             Some(lsn) if is_server_error && error.class() == ErrorClass::Fatal => {
                 Self::Unreadable {

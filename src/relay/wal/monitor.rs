@@ -246,7 +246,8 @@ impl MonitorTask {
         // Limit the reconnect rate, in case every new session is terminated immediately.
         sleep(STANDBY_POLL_INTERVAL.saturating_sub(clock::elapsed(self.connected_at))).await;
         match self.connect(Some(old_session.server())).await {
-            Ok(database) => self.on_connected(database).await,
+            // The next check connects again if this fails.
+            Ok(database) => drop(self.on_connected(database).await),
             // Any other response means that the server accepts connections, and a connection
             // failure alone may only be a network problem.
             Err(error)
@@ -275,11 +276,12 @@ impl MonitorTask {
 
     /// Stores the session and sets a statement timeout, so that lock waits also time out on the
     /// server.
-    async fn on_connected(&mut self, database: Box<dyn SlotSession>) {
+    async fn on_connected(&mut self, database: Box<dyn SlotSession>) -> Result<(), SourceError> {
         self.connected_at = clock::now();
         self.slot_check.last_inspection = None;
         let result = database.limit_statements(CHECK_TIMEOUT / 2).await;
         self.session = result.is_ok().then_some(database);
+        result
     }
 
     /// Runs a full check. A failure is shown as a state, and logged only at debug level because the
@@ -360,7 +362,7 @@ impl MonitorTask {
             }
             None => {
                 let database = self.connect(None).await?;
-                self.on_connected(database).await;
+                self.on_connected(database).await?;
             }
         }
         let Some(database) = self.session.as_deref() else {

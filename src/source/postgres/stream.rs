@@ -112,6 +112,11 @@ pub enum StreamEvent {
 const READ_OPERATION: &str = "reading the replication stream";
 
 impl ReplicationStream {
+    /// Returns whether the server sent this error in place of the stream's data.
+    pub(crate) fn has_reported(error: &SourceError) -> bool {
+        matches!(error, SourceError::Server { doing, .. } if *doing == READ_OPERATION)
+    }
+
     /// Opens a connection and starts streaming from the slot's confirmed position (rule R4: `0/0`
     /// lets the server choose it).
     ///

@@ -30,6 +30,7 @@ pub enum Content {
     },
     /// The delete or the tombstone of this event's row.
     Removal(usize),
+    Update,
 }
 
 impl Form {
@@ -115,6 +116,9 @@ fn read_envelope(record: &Record) -> Content {
     let value = parse(&record.value);
     if value.is_null() || value["op"] == "d" {
         return Content::Removal(id);
+    }
+    if value["op"] == "u" {
+        return Content::Update;
     }
 
     // Consumers reject or ignore an event without these, so a repair must send them too.

@@ -285,6 +285,7 @@ impl Oracle {
     pub fn accept(&mut self, record: &Record) {
         let (id, key, payload) = match self.form.read(record) {
             Content::Event { id, key, payload } => (id, key, payload),
+            Content::Update => return,
             Content::Removal(id) => {
                 self.owed_removals.entry(id).and_modify(|count| *count -= 1);
                 return;

@@ -50,7 +50,7 @@ macro_rules! sources {
 }
 
 sources! {
-    wal: &[postgres::COMMON, postgres::WAL].concat(),
+    wal: &[postgres::COMMON, postgres::WAL, postgres::of_form()].concat(),
         Site::of_log(log::Wal::with_role(Publication::OfOutboxes, Role::Owner).await);
     polled_postgres: &[postgres::COMMON, postgres::POLLING].concat(),
         Site::of_tables(polled::Postgres::new().await, Columns::Mapped, RETENTION);

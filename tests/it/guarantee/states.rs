@@ -8,6 +8,7 @@ use async_trait::async_trait;
 
 use self::surfaces::{Expected, assert_shown, status_without_http};
 use super::deployment::{Deployment, OUTBOX, Rows};
+use super::form::Form;
 use super::polled::deployment::{Columns, Deployment as PolledDeployment};
 use super::polled::source::{self as polled_source, Cosmos, MySql, Postgres, SqlServer};
 use super::relay::Relay;
@@ -86,7 +87,12 @@ impl Steps for Deployment {
     }
 
     async fn commit(&mut self, count: usize) {
-        self.write(OUTBOX, count, Rows::Deleted).await;
+        // A delete that is sent would be counted too.
+        let rows = match self.source.form() {
+            Form::Routed => Rows::Deleted,
+            Form::Envelope => Rows::Kept,
+        };
+        self.write(OUTBOX, count, rows).await;
     }
 
     async fn shut_down(&mut self) {

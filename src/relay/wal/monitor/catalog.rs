@@ -111,7 +111,7 @@ impl MonitorTask {
     async fn session_on(&mut self, server: &Server) -> Result<&dyn SlotSession, SourceError> {
         if self.session.as_ref().map(|session| session.server()) != Some(server) {
             let database = self.connect(Some(server)).await?;
-            self.on_connected(database).await;
+            self.on_connected(database).await?;
         }
         self.session.as_deref().ok_or_else(|| no_response(server))
     }

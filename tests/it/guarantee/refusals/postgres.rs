@@ -1,6 +1,7 @@
 //! The statements whose refusal stops delivery from PostgreSQL.
 
 use super::Guard;
+use crate::guarantee::form::Form;
 
 #[rustfmt::skip]
 pub const COMMON: &[Guard] = &[
@@ -42,6 +43,19 @@ pub const WAL: &[Guard] = &[
     Guard::new("IDENTIFY_SYSTEM", "It detects another server or timeline."),
     Guard::new("START_REPLICATION", "It reads the events."),
 ];
+
+#[rustfmt::skip]
+const ENVELOPE: &[Guard] = &[
+    Guard::new("GROUP BY virtualtransaction", "The catalog must show a table's key as the stream's transaction left it."),
+];
+
+/// Returns the statements that the WAL needs only for the requested form.
+pub fn of_form() -> &'static [Guard] {
+    match Form::requested() {
+        Form::Routed => &[],
+        Form::Envelope => ENVELOPE,
+    }
+}
 
 #[rustfmt::skip]
 pub const POLLING: &[Guard] = &[

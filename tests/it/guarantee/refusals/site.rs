@@ -130,7 +130,10 @@ impl Site {
                 && (line.contains("Interrupted;") || line.contains("Connector failed."))
         };
         let process = self.relay().process();
-        process.exit_status().is_some() || process.log().lines().any(ends_attempt)
+        let log = process.log();
+        let blames_transaction = log.contains("PostgreSQL cannot send the transaction");
+        assert!(!blames_transaction, "a refusal is no reason to skip events");
+        process.exit_status().is_some() || log.lines().any(ends_attempt)
     }
 
     pub async fn stop(&mut self) {
