@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use super::state::{SYSTEM_ID, State};
-use crate::model::{Lsn, RelationId, Xid};
+use crate::model::{ColumnFacts, ColumnType, Lsn, RelationId, TypeOid, Xid};
 use crate::relay::wal::findings::samples;
 use crate::simulation::options::{SESSION_TIMEOUT, TABLE_COUNT};
 use crate::source::memory;
@@ -38,6 +38,14 @@ pub(super) static OUTBOXES: LazyLock<[OutboxFacts; TABLE_COUNT]> = LazyLock::new
         outbox.columns = relation.columns.into_iter().map(to_column).collect();
         outbox.owned = true;
         outbox.identity = None;
+
+        let id = ColumnFacts {
+            column_type: ColumnType::from_oid(TypeOid::TEXT, -1),
+            not_null: true,
+            in_primary_key: true,
+            constant_default: None,
+        };
+        outbox.facts.insert("id".to_owned(), id);
         outbox.facts.primary_key = vec!["id".to_owned()];
         outbox
     })
