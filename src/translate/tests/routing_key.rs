@@ -22,6 +22,7 @@ fn addressed(exchange: &str, routing_key: &str) -> TranslatorConfig<'static> {
         ..config.router.message().clone()
     };
     config.router.set_message(message);
+    Arc::make_mut(&mut config.chain).set_naming(Naming::RabbitMq);
     // The converters do not apply to a routing key.
     (config.converters.key, config.converters.header) = (JSON, JSON);
     config
