@@ -4,6 +4,7 @@ mod work_tables;
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
+use crate::support::missing_events::wait_for_open_gap;
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 use crate::support::topic;
@@ -175,5 +176,37 @@ async fn outboxes_are_detected_by_columns_without_include_list() {
     topic::read_until(kafka, &events, |records| records.len() == 2);
     database.wait_until_confirmed().await;
     assert_eq!(outboxd.warnings_except_timeouts(), [""; 0]);
+    assert_eq!(outboxd.stop().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn table_beside_the_router_opens_a_gap_when_it_leaves_the_publication() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    database
+        .execute("CREATE TABLE offcuts (id int PRIMARY KEY)")
+        .await;
+    let mut setup = Setup::new(&database);
+    setup.connector.remove("publication.autocreate.mode");
+    setup.set("table.include.list", "public.outbox,public.offcuts");
+    for (key, value) in OUTBOX_PREDICATE {
+        setup.set(key, value);
+    }
+    let mut outboxd = setup.start().await;
+
+    let alter = format!("ALTER PUBLICATION {}", database.name);
+    database
+        .execute(&format!("{alter} DROP TABLE offcuts"))
+        .await;
+    database.execute("INSERT INTO offcuts VALUES (1)").await;
+    eventually("the removal is reported", async || {
+        let message = "no longer includes table public.offcuts";
+        outboxd.log().contains(message).then_some(())
+    })
+    .await;
+
+    database
+        .execute(&format!("{alter} ADD TABLE offcuts"))
+        .await;
+    wait_for_open_gap(&outboxd, "missing").await;
     assert_eq!(outboxd.stop().await, 0);
 }

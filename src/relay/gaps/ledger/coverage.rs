@@ -194,6 +194,11 @@ impl KnownTables {
         self.names.contains(&hash(table))
     }
 
+    /// Returns whether an outbox with this name is or was streamed.
+    pub(crate) fn was_streamed(&self, table: &TableName) -> bool {
+        self.contains(table) || self.dropped.contains(&hash(table))
+    }
+
     /// Returns whether the table may have been listed before, without being streamed.
     pub(crate) fn was_awaited(&self, table: &TableName) -> bool {
         self.awaited.len() >= MAX_DROPPED || self.awaited.contains(&hash(table))

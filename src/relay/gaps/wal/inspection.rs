@@ -3,21 +3,18 @@
 use std::sync::atomic::Ordering;
 
 use super::{Exclusion, Gaps, Stored};
-use crate::model::{Lsn, Operations, RelationId, TableName};
-use crate::relay::gaps::ledger::{BackfillState, Gap};
-use crate::source::postgres::{OutboxFacts, StreamFacts};
+use crate::model::{IgnoreReason, Lsn, Operations, RelationId, TableKind, TableName};
+use crate::relay::gaps::ledger::{BackfillState, Gap, KnownTables};
+use crate::source::postgres::{OutboxFacts, SourceOptions, StreamFacts};
 
 impl Gaps {
     /// Records the result of an inspection: which tables are outboxes, and which bypass the stream.
-    pub(in crate::relay) fn set_facts(&self, stream: &StreamFacts, excluded: Vec<Exclusion>) {
+    pub(in crate::relay) fn set_facts(&self, stream: &StreamFacts, mut excluded: Vec<Exclusion>) {
         let has_slot = stream.slot.as_ref().is_some_and(|slot| !slot.is_lost());
         *self.0.retains_wal.lock() = Some(has_slot);
-        let stored = Stored::from_facts(stream, &self.source().slot)
-            .gaps
-            .ledger
-            .open;
+        let stored = Stored::from_facts(stream, &self.source().slot).gaps;
         let is_pending = |gap: &Gap| gap.has_backfill(BackfillState::Pending);
-        if stored.iter().any(is_pending) || excluded.iter().any(|it| it.is_publishable) {
+        if stored.open.iter().any(is_pending) || excluded.iter().any(|it| it.is_publishable) {
             self.0.needs_backfill.store(true, Ordering::Relaxed);
         }
         let mut tracker = self.tracker();
@@ -45,6 +42,9 @@ impl Gaps {
         let publishable = excluded.iter().filter(|it| it.is_publishable);
         let unfinished = unready.chain(publishable.map(|it| &it.table));
         tracker.outboxes.unfinished = unfinished.cloned().collect();
+
+        let known = [tracker.known_tables(), stored.known_tables()];
+        excluded.extend(find_removed_tables(stream, self.source(), known));
         tracker.outboxes.set_excluded(excluded);
     }
 
@@ -111,4 +111,34 @@ impl Gaps {
     pub(in crate::relay) fn table_ids(&self) -> Vec<RelationId> {
         self.tracker().tables.iter().map(|(id, _)| *id).collect()
     }
+}
+
+/// Returns the tables that were sent beside a router, and have left the publication. An inspection
+/// ignores them, like those that were never published.
+fn find_removed_tables(
+    stream: &StreamFacts,
+    source: &SourceOptions,
+    known: [Option<&KnownTables>; 2],
+) -> Vec<Exclusion> {
+    let removed = stream.others.iter().filter(|other| {
+        let name = &other.name;
+        let has_column = |wanted: &str| other.columns.iter().any(|column| column == wanted);
+        let is_partition = |outbox: &OutboxFacts| outbox.roots.contains(name);
+
+        other.kind == TableKind::PassedOver(IgnoreReason::Unpublished)
+            && source.tables.kind(name, has_column) == Ok(TableKind::Outbox)
+            && known.iter().flatten().any(|known| known.was_streamed(name))
+            && !stream.tables.iter().any(is_partition)
+    });
+
+    let exclusions = removed.map(|other| Exclusion {
+        table: other.name.clone(),
+        problem: format!(
+            "Publication {} no longer includes table {}; add it again once it has a replica identity, or remove \
+             it from table.include.list",
+            source.publication, other.name
+        ),
+        is_publishable: false,
+    });
+    exclusions.collect()
 }
