@@ -199,3 +199,20 @@ async fn publication_of_all_tables_is_replaced_as_advised() {
     assert_operations(&database, "events", "ccud-");
     assert_eq!(outboxd.stop().await, 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn partitioned_table_joins_a_publication_only_with_a_primary_key() {
+    let (database, mut setup) = prepare(&PARTITIONED.replace(" PRIMARY KEY", "")).await;
+    setup.set("outboxd.sink.type", "null");
+    let publication = format!("CREATE PUBLICATION {}", database.name);
+    database.execute(&publication).await;
+
+    let check = setup.run_command("check", &[]);
+    check.assert_exit(3, &["fail in each new partition"]);
+    setup.run_command("setup", &["--apply"]).assert_exit(3, &[]);
+
+    run_as_application(&database, "ALTER TABLE events ADD PRIMARY KEY (id)").await;
+    setup
+        .run_command("check", &[])
+        .assert_exit(3, &["ADD TABLE"]);
+}

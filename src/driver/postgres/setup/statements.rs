@@ -15,8 +15,7 @@ use crate::model::{PublicationName, TableName};
 use crate::relay::findings::SlotUse;
 use crate::relay::wal::findings::conversion::unconverted_slot;
 use crate::relay::wal::findings::{
-    check_generated_identity, check_omitted_operations, check_publishable, check_slot,
-    replica_identity_sql,
+    check_addable, check_omitted_operations, check_publishable, check_slot, replica_identity_sql,
 };
 use crate::router;
 use crate::source::postgres::{
@@ -257,7 +256,7 @@ fn plan_identity_steps(
 
     let joining = publication.lacks(&stream.tables);
     for outbox in &joining {
-        if let Some(refusal) = check_generated_identity(outbox, stream, &config.source) {
+        if let Some(refusal) = check_addable(outbox, stream, &config.source) {
             return Err(refusal.to_string());
         }
     }

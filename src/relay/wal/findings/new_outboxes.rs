@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use super::operations::check_addable;
 use super::{published, table};
 use crate::config::PostgresSettings;
 use crate::model::RelationId;
@@ -47,6 +48,7 @@ impl NewOutboxes {
             };
             is_ready
                 && can_add(outbox, publication)
+                && check_addable(outbox, stream, source).is_none()
                 && findings().all(|finding| finding.severity < Severity::Wait)
         };
         let outboxes = publication.lacks(&stream.tables).into_iter();

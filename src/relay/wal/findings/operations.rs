@@ -1,8 +1,10 @@
-//! Findings about the updates and deletes of tables that are sent without the event router.
+//! Findings about publishing updates and deletes.
 //!
 //! No fix publishes them where that could make one of the application's statements fail (rule R16).
 
-use super::alteration::{has_only_outboxes, identity_sql, publish, skip_operations};
+use super::alteration::{
+    has_only_outboxes, identity_sql, publish, publish_only_inserts, skip_operations,
+};
 use crate::model::finding::Finding;
 use crate::model::{Cause, Operations, TableName, advice, list_names, sql};
 use crate::source::postgres::{OutboxFacts, PublicationFacts, SourceOptions, StreamFacts};
@@ -93,11 +95,45 @@ pub(crate) fn check_publishable(stream: &StreamFacts, source: &SourceOptions) ->
     Some(Finding::error(message, fix))
 }
 
+/// Refuses to add an outbox to the publication if it needs a new key for its replica identity.
+pub(crate) fn check_addable(
+    outbox: &OutboxFacts,
+    stream: &StreamFacts,
+    source: &SourceOptions,
+) -> Option<Finding> {
+    let publication = stream.publication.as_ref()?;
+    if !publication.operations().is_inserts_only()
+        && !outbox.covers_new_partitions()
+        && source.tables.is_unrouted(&outbox.table.name)
+    {
+        return Some(Finding::error(
+            format!(
+                "Publication {} does not include table {}, and adding it would make the application's UPDATE or \
+                 DELETE fail in each new partition, which inherits no replica identity other than a primary key.",
+                source.publication, outbox.table.name
+            ),
+            advice("give the table a primary key, and check again"),
+        ));
+    }
+
+    let column = outbox.refused_identity_columns().next();
+    let column = column.filter(|_| outbox.lacks_identity_for(publication))?;
+
+    Some(Finding::error(
+        format!(
+            "Publication {} does not include table {}, and adding it would make the application's UPDATE or DELETE \
+             fail: the table needs a replica identity without generated column '{column}', such as a primary key.",
+            source.publication, outbox.table.name
+        ),
+        publish_only_inserts(publication, stream, source),
+    ))
+}
+
 /// Returns the SQL after which the table's updates can be published, if it needs no new key.
 fn fitting_identity_sql(outbox: &OutboxFacts) -> Option<String> {
     let mut columns = outbox.columns.iter();
-    let needs_key = columns.any(|column| column.generated.is_some())
-        || outbox.table.partitioned && !outbox.primary_key;
+    let needs_key =
+        columns.any(|column| column.generated.is_some()) || !outbox.covers_new_partitions();
     (!needs_key).then(|| identity_sql(outbox))
 }
 

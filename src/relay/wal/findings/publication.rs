@@ -1,11 +1,9 @@
 //! Findings about the publication.
 
-use super::alteration::{
-    create_with_setup, is_created_on_startup, publish, publish_only_inserts, replica_identity_sql,
-};
+use super::alteration::{create_with_setup, is_created_on_startup, publish, replica_identity_sql};
 use super::isolation::{ErrorScope, ScopedFindings};
 use super::new_outboxes::NewOutboxes;
-use super::operations::{check_omitted_operations, check_publishable};
+use super::operations::{check_addable, check_omitted_operations, check_publishable};
 use super::published;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
@@ -139,26 +137,6 @@ fn new_table_finding(outbox: &OutboxFacts, source: &SourceOptions) -> Finding {
     )
 }
 
-/// Refuses to add an outbox to the publication if a generated column leaves it without a replica identity.
-pub(crate) fn check_generated_identity(
-    outbox: &OutboxFacts,
-    stream: &StreamFacts,
-    source: &SourceOptions,
-) -> Option<Finding> {
-    let publication = stream.publication.as_ref();
-    let publication = publication.filter(|publication| outbox.lacks_identity_for(publication))?;
-    let column = outbox.refused_identity_columns().next()?;
-
-    Some(Finding::error(
-        format!(
-            "Publication {} does not include table {}, and adding it would make the application's UPDATE or DELETE \
-             fail: the table needs a replica identity without generated column '{column}', such as a primary key.",
-            source.publication, outbox.table.name
-        ),
-        publish_only_inserts(publication, stream, source),
-    ))
-}
-
 /// Reports an outbox that the existing publication does not include.
 pub(super) fn check_membership(
     outbox: &OutboxFacts,
@@ -187,7 +165,7 @@ pub(super) fn check_membership(
             advice(format!("add {root} to table.include.list")),
         ));
     }
-    if let Some(refusal) = check_generated_identity(outbox, stream, source) {
+    if let Some(refusal) = check_addable(outbox, stream, source) {
         return Some(refusal);
     }
 

@@ -98,15 +98,18 @@ impl OutboxFacts {
     /// Returns whether the application can still write to the table once all its rows and columns
     /// are in a publication of updates or deletes.
     ///
-    /// New partitions inherit a primary key, but no other replica identity. From version 18,
-    /// PostgreSQL refuses an identity that has an unpublished generated column.
+    /// From version 18, PostgreSQL refuses an identity that has an unpublished generated column.
     pub(crate) fn can_publish_updates(&self) -> bool {
         let has_generated_identity = self.columns.iter().any(|column| {
             column.generated.is_some() && self.is_in_an_identity(&column.column.name)
         });
-        let covers_partitions = self.primary_key || !self.table.partitioned;
 
-        self.has_identity() && covers_partitions && !has_generated_identity
+        self.has_identity() && self.covers_new_partitions() && !has_generated_identity
+    }
+
+    /// Returns whether any future partition has a replica identity. It inherits only a primary key.
+    pub(crate) const fn covers_new_partitions(&self) -> bool {
+        self.primary_key || !self.table.partitioned
     }
 
     /// Returns whether the replica identities have the columns of an entry's row filter, and its
