@@ -35,6 +35,7 @@
 //! - `conversion` judges whether a slot of another plug-in can become a pgoutput slot.
 //! - `peek` reads pending events without consuming them.
 //! - `skip` runs a connector until `skip_state` has skipped one event or transaction.
+//! - `partition_topics` finds the partitions whose rows cannot be read through their root.
 //! - `coverage` finds the tables whose rows a slot's reader delivers.
 
 mod adopt;
@@ -55,6 +56,7 @@ mod holding_slot;
 mod lifecycle;
 mod live_stream;
 mod monitor;
+pub(super) mod partition_topics;
 mod peek;
 mod prepare;
 mod publication_start;

@@ -8,6 +8,7 @@ use crate::config::PostgresSettings;
 use crate::model::key_id;
 use crate::relay::error::Failure;
 use crate::relay::event::{ChangeReader, translation};
+use crate::relay::wal::partition_topics::check_partition_topics;
 use crate::relay::wal::row_order::{RowOrder, describe_guesses};
 use crate::source::poll::interface::PollSource;
 use crate::source::postgres::{Database, PublicationFacts, RowReader};
@@ -19,6 +20,12 @@ use crate::translate::layout::KEY_PATH;
 pub(super) async fn find(config: &PostgresSettings, filter: &Selection) -> Result<Replay, Failure> {
     let database = Database::connect(&config.source).await?;
     let stream = database.facts(&config.source).await?.stream;
+    for outbox in &stream.tables {
+        if let Some(refusal) = check_partition_topics(outbox, &stream, config) {
+            return Err(Failure::Unusable(refusal.to_string()));
+        }
+    }
+
     let publication = stream.publication.as_ref();
     let ids = Vec::from_iter(stream.tables.iter().map(|outbox| outbox.table.id));
     let mut order_facts = database.order_facts(&ids).await?;

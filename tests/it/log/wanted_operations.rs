@@ -101,6 +101,23 @@ async fn publication_waits_for_the_identity_of_every_partition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn partition_with_its_own_topic_is_not_read_through_its_root() {
+    const FINDING: &str = "have topics of their own";
+    let (database, mut setup) =
+        prepare(&format!("{PARTITIONED}; INSERT INTO events VALUES (1)")).await;
+    setup.set("table.include.list", "public.events.*");
+    setup.run_command("check", &[]).assert_exit(0, &[FINDING]);
+    let audit = setup.run_command("audit", &["--all"]);
+    assert!(audit.to_string().contains(FINDING), "{audit}");
+
+    setup.set("table.include.list", "public.events_.*");
+    let mut outboxd = setup.start().await;
+    assert_operations(&database, "events_1", "r");
+    assert_eq!(outboxd.stop().await, 0);
+    setup.run_command("audit", &["--all"]).assert_exit(0, &[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn omitted_operations_are_reported_until_they_are_published() {
     const FINDING: &str = "does not publish deletes";
     let (database, setup) = prepare(TABLE).await;

@@ -7,6 +7,7 @@ use super::alteration::{has_only_outboxes, publish_only_inserts, set_option};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{advice, sql};
+use crate::relay::wal::partition_topics::check_partition_topics;
 use crate::source::postgres::{
     Database, OutboxFacts, PublicationFacts, PublishedTable, StreamFacts, quoted,
 };
@@ -21,6 +22,7 @@ pub(super) fn findings(
     config: &PostgresSettings,
 ) -> Vec<Finding> {
     let mut findings = check_unpublished_columns(outbox, stream, config);
+    findings.extend(check_partition_topics(outbox, stream, config));
     let Some(publication) = &stream.publication else {
         return findings;
     };

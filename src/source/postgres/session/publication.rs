@@ -53,9 +53,17 @@ impl SourceOptions {
         format!("publish = '{}'{via_root}", operations.publish_list())
     }
 
-    /// Publishes the rows of partitions under their root's name, unless Debezium would send each
-    /// partition to a topic of its own.
     fn via_root_parameter(&self, outboxes: &[OutboxFacts]) -> &'static str {
+        if self.publishes_via_root(outboxes) {
+            ", publish_via_partition_root = true"
+        } else {
+            ""
+        }
+    }
+
+    /// Returns whether a new publication has the rows of partitions under their root's name. It does
+    /// unless Debezium would send each partition to a topic of its own.
+    pub(crate) fn publishes_via_root(&self, outboxes: &[OutboxFacts]) -> bool {
         let tables = &self.tables;
         let is_requested = tables
             .unrouted()
@@ -68,11 +76,7 @@ impl SourceOptions {
         };
 
         let mut partitioned = outboxes.iter().filter(|outbox| outbox.table.partitioned);
-        if partitioned.all(has_own_topics) {
-            ""
-        } else {
-            ", publish_via_partition_root = true"
-        }
+        !partitioned.all(has_own_topics)
     }
 }
 
