@@ -38,7 +38,8 @@ impl EventTranslator {
         };
 
         (&table.name, change.operation == Operation::Insert).hash(hasher);
-        for value in table.values(change).flatten() {
+        let values = table.values(change).enumerate();
+        for value in values.filter(|(_, value)| value.is_some()) {
             value.hash(hasher);
         }
     }

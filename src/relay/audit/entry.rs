@@ -1,9 +1,6 @@
 //! A row of the ledger, and what has been found for it.
 
-use std::num::NonZeroU16;
-
 use super::proof::Digest;
-use crate::relay::event::ChangeRecord;
 use crate::relay::event::ids::IdHash;
 
 /// A row. The fields of its digest are inlined, so that the others fit into the padding.
@@ -13,8 +10,8 @@ pub(super) struct RowEntry {
     pub(super) content: u32,
     pub(super) records: u8,
     flags: u8,
-    /// A hash of an unrouted row's values, if its key is not enough.
-    values: Option<NonZeroU16>,
+    /// Whether an unrouted row's key is not enough, so that a proof must have its values too.
+    needs_values: bool,
 }
 
 /// A fact about a row. All but the first three concern unrouted tables.
@@ -35,14 +32,13 @@ pub(super) enum Flag {
 }
 
 impl RowEntry {
-    /// Creates an entry. If the row's own record is given, a proof must have its values.
-    pub(super) fn new(Digest { id, content }: Digest, record: Option<&ChangeRecord>) -> Self {
+    pub(super) fn new(Digest { id, content }: Digest, needs_values: bool) -> Self {
         Self {
             id,
             content,
             records: 0,
             flags: 0,
-            values: record.map(short_hash),
+            needs_values,
         }
     }
 
@@ -67,14 +63,13 @@ impl RowEntry {
     }
 
     /// Returns whether a record with the row's key has the values that are required.
-    pub(super) fn accepts(&self, change: &ChangeRecord) -> bool {
-        self.values
-            .is_none_or(|values| values == short_hash(change))
+    pub(super) fn accepts(&self, has_values: bool) -> bool {
+        has_values || !self.needs_values
     }
 
     /// Notes an insert with the row's key, and returns whether it can prove the row.
-    pub(super) fn on_insert(&mut self, change: &ChangeRecord) -> bool {
-        let is_accepted = self.accepts(change);
+    pub(super) fn on_insert(&mut self, has_values: bool) -> bool {
+        let is_accepted = self.accepts(has_values);
         if !is_accepted {
             self.set(Flag::OtherValues, true);
         }
@@ -82,9 +77,9 @@ impl RowEntry {
     }
 
     /// An update proves no insert, but it can explain why one has other values.
-    pub(super) fn on_update(&mut self, change: &ChangeRecord) {
+    pub(super) fn on_update(&mut self, has_values: bool) {
         self.set(Flag::Updated, true);
-        if self.has(Flag::OtherValues) && self.accepts(change) {
+        if self.has(Flag::OtherValues) && self.accepts(has_values) {
             self.records = self.records.max(1);
         }
     }
@@ -98,8 +93,4 @@ impl RowEntry {
         self.set(Flag::OtherValues, false);
         self.set(Flag::Updated, false);
     }
-}
-
-fn short_hash(change: &ChangeRecord) -> NonZeroU16 {
-    NonZeroU16::new(change.values as u16).unwrap_or(NonZeroU16::MIN)
 }

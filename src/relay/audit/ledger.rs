@@ -20,6 +20,8 @@ pub(super) struct Ledger {
     /// For each range of id hashes, the index of its first entry. A binary search would miss the
     /// CPU's cache at every step.
     bucket_starts: Vec<usize>,
+    /// The id and [values](ChangeRecord::values) of each row whose key is not enough, sorted.
+    values: Vec<(IdHash, u64)>,
     shard: Shard,
     /// Records that have a row's id but match no row, with that id as text.
     strays: HashMap<Digest, String>,
@@ -86,11 +88,21 @@ impl Ledger {
         Self {
             entries,
             bucket_starts,
+            values: Vec::new(),
             shard,
             strays: HashMap::new(),
             records_without_row: 0,
             records_without_id: 0,
         }
+    }
+
+    pub(super) fn with_values(self, mut values: Vec<(IdHash, u64)>) -> Self {
+        values.sort_unstable();
+        Self { values, ..self }
+    }
+
+    fn has_values(&self, id: IdHash, change: &ChangeRecord) -> bool {
+        self.values.binary_search(&(id, change.values)).is_ok()
     }
 
     fn rows_with_id(&mut self, id: IdHash) -> &mut [RowEntry] {
@@ -113,6 +125,7 @@ impl Ledger {
 
     /// Applies the record of an unrouted table. The records of a row must come in their order.
     fn add_change(&mut self, digest: Digest, change: &ChangeRecord) {
+        let has_values = self.has_values(digest.id, change);
         let rows = self.rows_with_digest(digest);
         if rows.is_empty() {
             self.records_without_row += u64::from(self.shard.contains(digest.id));
@@ -122,12 +135,12 @@ impl Ledger {
         let rows = rows.iter_mut().filter(|row| !row.has(Flag::Settled));
         match change.operation {
             Operation::Insert => {
-                let matching_rows = rows.filter_map(|row| row.on_insert(change).then_some(row));
+                let matching_rows = rows.filter_map(|row| row.on_insert(has_values).then_some(row));
                 if let Some(row) = matching_rows.min_by_key(|row| row.records) {
                     row.records = row.records.saturating_add(1);
                 }
             }
-            Operation::Update => rows.for_each(|row| row.on_update(change)),
+            Operation::Update => rows.for_each(|row| row.on_update(has_values)),
             // It may be the delete of another table's row.
             Operation::Delete if change.needs_values => {}
             Operation::Delete => rows.for_each(RowEntry::on_delete),
@@ -143,8 +156,9 @@ impl Ledger {
 
     /// Like [`Self::add_pending`], for the record of an unrouted table.
     pub(super) fn add_pending_change(&mut self, digest: Digest, change: &ChangeRecord) -> bool {
+        let has_values = self.has_values(digest.id, change);
         let mut rows = self.rows_with_digest(digest).iter_mut();
-        let Some(row) = rows.find(|row| row.is_absent() && row.accepts(change)) else {
+        let Some(row) = rows.find(|row| row.is_absent() && row.accepts(has_values)) else {
             return false;
         };
 
@@ -290,7 +304,7 @@ mod tests {
 
     /// A record is `id=value`, followed by `!` for a dead letter or `?` for another connector's.
     fn ledger(rows: &[&str], records: &[&str]) -> Ledger {
-        let entries = rows.iter().map(|row| RowEntry::new(digest(row), None));
+        let entries = rows.iter().map(|row| RowEntry::new(digest(row), false));
         let mut ledger = Ledger::new(entries.collect(), Shard::ALL);
         for record in records {
             ledger.add_record(Some(&Evidence {
@@ -347,7 +361,8 @@ mod tests {
             },
             id: None,
             row: 0,
-            values: 2 + u64::from(letter.is_uppercase()),
+            // Every bit of the hash counts.
+            values: u64::from(letter.is_uppercase()) << 63,
             needs_values: false,
             key: None,
             is_own: None,
@@ -371,8 +386,9 @@ mod tests {
             ("CU", true, Some(NearMatch::OtherContent)),
             ("Cd", true, Some(NearMatch::Deleted)),
         ] {
-            let entry = RowEntry::new(row, compares_values.then_some(&change('c')));
-            let mut ledger = Ledger::new(vec![entry], Shard::ALL);
+            let entry = RowEntry::new(row, compares_values);
+            let mut ledger = Ledger::new(vec![entry], Shard::ALL)
+                .with_values(vec![(row.id, change('c').values)]);
 
             let (delivered, pending) = history.split_once('.').unwrap_or((history, ""));
             for letter in delivered.chars() {

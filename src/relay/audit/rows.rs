@@ -294,6 +294,7 @@ pub(super) async fn survey(
     shard: &mut Shard,
 ) -> Result<(RowSummary, Ledger), Failure> {
     let (mut survey, mut entries) = (RowSummary::default(), Vec::new());
+    let mut values: Vec<(IdHash, u64)> = Vec::new();
     let now = unix_millis(clock::wall_time());
     let has_row_ids = has_row_ids(rows);
     for_all_rows(rows, |row| {
@@ -332,19 +333,19 @@ pub(super) async fn survey(
         if entries.len() == MAX_ROWS && shard.index == 0 {
             shard.count *= 2;
             entries.retain(|entry: &RowEntry| shard.contains(entry.digest().id));
+            values.retain(|(id, _)| shard.contains(*id));
         }
         if shard.contains(row.digest.id) {
             let may_reuse_key = |change: &&ChangeRecord| {
                 change.needs_values || assumptions.are_rows_unchanged && !is_uuid(row.id)
             };
-            entries.push(RowEntry::new(
-                row.digest,
-                row.change.as_ref().filter(may_reuse_key),
-            ));
+            let compared = row.change.as_ref().filter(may_reuse_key);
+            values.extend(compared.map(|change| (row.digest.id, change.values)));
+            entries.push(RowEntry::new(row.digest, compared.is_some()));
         }
     })
     .await?;
-    Ok((survey, Ledger::new(entries, *shard)))
+    Ok((survey, Ledger::new(entries, *shard).with_values(values)))
 }
 
 /// Returns whether a record can be traced to its row by the `id` header. Rows of two tables can have the
