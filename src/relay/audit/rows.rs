@@ -337,7 +337,7 @@ pub(super) async fn survey(
         }
         if shard.contains(row.digest.id) {
             let may_reuse_key = |change: &&ChangeRecord| {
-                change.needs_values || assumptions.are_rows_unchanged && !is_uuid(row.id)
+                change.needs_values || assumptions.may_reuse_keys && !is_uuid(row.id)
             };
             let compared = row.change.as_ref().filter(may_reuse_key);
             values.extend(compared.map(|change| (row.digest.id, change.values)));

@@ -124,9 +124,9 @@ pub(in crate::relay) struct Assumptions {
     pub(in crate::relay) streamed: IdSet,
     /// Whether every row that is not in `streamed` is known not to have been sent.
     pub(in crate::relay) is_rest_unsent: bool,
-    /// Whether no row has been updated. An insert with its key but other values is then that of an
+    /// Whether an insert with an unrouted row's key but other values is suspected to be that of an
     /// earlier row, as after a sequence was reset.
-    pub(in crate::relay) are_rows_unchanged: bool,
+    pub(in crate::relay) may_reuse_keys: bool,
     /// The checksum of a set of rows that is known not to have been sent.
     pub(in crate::relay) unsent_checksum: Option<u64>,
     /// Whether to continue without the topics if they cannot be read, other than temporarily.

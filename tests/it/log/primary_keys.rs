@@ -243,8 +243,10 @@ async fn reused_key_neither_closes_a_gap_nor_permits_cleanup() {
     site.start().await;
     site.deliver("INSERT INTO outbox VALUES ('a', 1, 'first'), ('a', 2, 'sent'); DELETE FROM outbox WHERE id = 1").await;
     site.stop().await;
-    site.lose("INSERT INTO outbox VALUES ('a', 1, 'second')")
-        .await;
+    site.lose(
+        "INSERT INTO outbox VALUES ('a', 1, 'new'); UPDATE outbox SET note = 'second' WHERE id = 1",
+    )
+    .await;
 
     site.wal
         .execute(&format!("GRANT DELETE ON outbox TO {}", site.wal.name()))

@@ -344,8 +344,8 @@ fn assume(
         streamed: streamed.unwrap_or_default(),
         // An updated row may no longer match the event that was streamed.
         is_rest_unsent: is_complete == Some(true) && !may_be_older,
-        // A migration changes the values too, which must not turn a kill into a warning.
-        are_rows_unchanged: !may_be_older && !gap.is_routine,
+        // An update or a migration changes the values too, which must not turn a precaution into a warning.
+        may_reuse_keys: !(gap.is_tentative && (may_be_older || gap.is_routine)),
         unsent_checksum: gap.scope.as_ref().and_then(|scope| scope.missing),
         tolerates_unreadable: true,
         tolerates_outage: false,
