@@ -189,7 +189,10 @@ impl Ledger {
             return;
         }
         if evidence.is_dead_letter {
+            // A rejected update explains why a row cannot be sent, but not why its insert is absent.
+            let unsendable = Digest::of_unsendable_row(&evidence.id);
             rows.iter_mut()
+                .filter(|row| !evidence.is_later_change || row.digest() == unsendable)
                 .for_each(|row| row.set(Flag::DeadLetter, true));
             return;
         }
@@ -310,6 +313,7 @@ mod tests {
             ledger.add_record(Some(&Evidence {
                 parts: [None, None],
                 change: None,
+                is_later_change: false,
                 id: record.split('=').next().unwrap().as_bytes().into(),
                 digest: digest(record.trim_end_matches(['!', '?'])),
                 is_dead_letter: record.ends_with('!'),

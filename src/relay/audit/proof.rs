@@ -15,7 +15,7 @@ use foldhash::quality::FixedState;
 
 use crate::config::{ContextHeaders, Settings};
 use crate::model::Record;
-use crate::relay::delivery::DEAD_LETTER_ID;
+use crate::relay::delivery::{DEAD_LETTER_ID, DEAD_LETTER_OPERATION};
 use crate::relay::event::ids::{IdHash, decode_id};
 use crate::relay::event::{ChangeRecord, RecordDecoder};
 use crate::router::ID_HEADER;
@@ -94,6 +94,8 @@ pub(in crate::relay) struct Evidence<'r> {
     /// The key and value as they are compared.
     pub(in crate::relay) parts: [Option<Cow<'r, [u8]>>; 2],
     pub(in crate::relay) is_dead_letter: bool,
+    /// Whether the dead letter is that of an update or a delete.
+    pub(in crate::relay) is_later_change: bool,
     pub(in crate::relay) origin: RecordOrigin,
     /// Set if the record is from an unrouted table.
     pub(in crate::relay) change: Option<ChangeRecord>,
@@ -108,10 +110,12 @@ impl<'r> Evidence<'r> {
     ) -> Option<Self> {
         let [connector_header, ..] = ContextHeaders::NAMES;
         let (mut id, mut dead_letter_id, mut sender) = (None, None, None);
+        let mut is_later_change = false;
         for (name, value) in record.headers() {
             match name {
                 ID_HEADER => id = id.or(value),
                 DEAD_LETTER_ID => dead_letter_id = value,
+                DEAD_LETTER_OPERATION => is_later_change = true,
                 name if name == connector_header => sender = value,
                 _ => {}
             }
@@ -136,6 +140,7 @@ impl<'r> Evidence<'r> {
             parts: [key, value],
             id,
             is_dead_letter: dead_letter_id.is_some(),
+            is_later_change,
             origin,
             change: None,
         })
@@ -147,6 +152,7 @@ impl<'r> Evidence<'r> {
             digest: Digest::of_change(&id, &change),
             parts: [change.key.take().map(Cow::Owned), None],
             is_dead_letter: false,
+            is_later_change: false,
             origin: RecordOrigin::of(&id, is_own.or(change.is_own)),
             id: id.into(),
             change: Some(change),

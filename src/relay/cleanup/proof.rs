@@ -152,6 +152,7 @@ mod tests {
                 digest: digest("a", "1"),
                 parts: [None, None],
                 change: None,
+                is_later_change: false,
                 is_dead_letter,
                 origin,
             };

@@ -4,6 +4,7 @@ use crate::model::{
     ERROR_HEADER_PREFIX, Header, Lsn, MessageProperty, Outbox, Properties, Record, TopicName,
 };
 use crate::relay::error::EventError;
+use crate::translate::Operation;
 
 /// The record sent to the dead-letter topic in place of an event. It contains the event's record,
 /// or the raw key and payload if no record can be built, plus headers that describe the error.
@@ -23,6 +24,8 @@ pub(crate) struct DeadLetter {
 
 /// The dead-letter header that contains the event ID.
 pub(in crate::relay) const DEAD_LETTER_ID: &str = "__outboxd.error.event.id";
+/// The header that only the dead letter of an update or a delete has.
+pub(in crate::relay) const DEAD_LETTER_OPERATION: &str = "__outboxd.error.operation";
 
 type OwnedHeader = (String, Option<Vec<u8>>);
 
@@ -75,6 +78,15 @@ impl DeadLetter {
         }
         self.add_error_header("lsn", &lsn.to_string());
         self.add_error_header("event.id", &error.event);
+    }
+
+    /// Names the operation of a change that is sent without the router.
+    pub(crate) fn add_operation(&mut self, operation: Operation) {
+        match operation {
+            Operation::Insert => {}
+            Operation::Update => self.add_error_header("operation", "update"),
+            Operation::Delete => self.add_error_header("operation", "delete"),
+        }
     }
 
     /// Drops the largest part of the event and records its size in a header. Returns false if the

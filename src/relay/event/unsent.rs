@@ -99,5 +99,10 @@ pub(crate) fn build_dead_letter(
     });
 
     dead_letter.add_error_details(position.commit_lsn(), error);
+    if let Event::Row(change) = event
+        && translator.is_change(event)
+    {
+        dead_letter.add_operation(change.operation);
+    }
     Ok(dead_letter)
 }

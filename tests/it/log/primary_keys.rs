@@ -235,6 +235,29 @@ async fn skip_leaves_the_other_changes_of_its_row() {
     assert_eq!(changes.join(" "), "c1 u1 d1 t1 c2 u2 d2 t2");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letter_of_an_update_hides_no_missing_insert() {
+    let mut site = Site::new().await;
+    let setup = &mut site.relay.setup;
+    setup.set("snapshot.mode", "no_data");
+    setup.set("outboxd.poison.policy", "dead-letter");
+    let dead_letters = format!("{}.dead", site.topic);
+    setup.set("outboxd.poison.topic", &dead_letters);
+    site.wal
+        .execute_as_application("INSERT INTO outbox VALUES ('a', 1)")
+        .await;
+
+    site.start().await;
+    site.deliver(
+        "UPDATE outbox SET note = repeat('x', 60000); UPDATE outbox SET note = 'short';
+         INSERT INTO outbox VALUES ('a', 2, repeat('x', 60000))",
+    )
+    .await;
+
+    let audit = site.ask("audit", &["--all"]);
+    assert_eq!(counts(&audit), json!([0, 0, 1, 0]), "{audit}");
+}
+
 /// Deletes are not sent, so only the values show that a key has been used again.
 #[tokio::test(flavor = "multi_thread")]
 async fn reused_key_neither_closes_a_gap_nor_permits_cleanup() {
