@@ -98,6 +98,8 @@ pub struct Replay {
     pub(in crate::relay) filter: Option<Box<RowFilter>>,
     /// A caveat for the user, if the order of the events is a guess.
     pub(in crate::relay) order_note: Option<String>,
+    /// The operations that the connector sends for these tables.
+    pub(crate) operations: Operations,
 }
 
 /// The selected rows of one table.
@@ -203,6 +205,7 @@ impl Replay {
             total: 0,
             filter: None,
             order_note: None,
+            operations: Operations::INSERTS,
         })
     }
 

@@ -192,6 +192,12 @@ fn print_order_note(replay: &relay::Replay, say: &dyn Fn(&dyn Display)) {
     if let Some(note) = replay.order_note().filter(|_| replay.total() > 1) {
         say(&note);
     }
+    if let Some(operations) = replay.operations.describe_others() {
+        say(&format_args!(
+            "Rows are sent as inserts, which can arrive after {operations} that are made meanwhile. If \
+             consumers keep each row's last state, stop the connector while you send them."
+        ));
+    }
 }
 
 pub(in crate::cli) fn format_event_count(count: u64) -> String {

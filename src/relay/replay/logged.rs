@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::selection::{SelectionColumns, sole_timestamp_column};
-use super::{Replay, SelectedRows, Selection};
+use super::{Replay, SelectedRows, Selection, StoredEvents};
 use crate::config::PostgresSettings;
 use crate::model::key_id;
 use crate::relay::error::Failure;
@@ -59,6 +59,9 @@ pub(super) async fn find(config: &PostgresSettings, filter: &Selection) -> Resul
     let mut replay = Replay::from_tables(config, config.source.origin(), reader, tables).await?;
     replay.order_note = describe_guesses(guesses);
     replay.changes = Arc::new(ChangeReader::new(&translator, &ids, &config.topic_prefix));
+
+    let names = replay.tables.iter().map(|rows| rows.table.name());
+    replay.operations = StoredEvents::Wal(config).wanted_operations(names);
     Ok(replay)
 }
 

@@ -145,7 +145,7 @@ async fn only_the_insert_of_a_key_proves_its_row() {
         .relay
         .setup
         .run_command("replay", &["--id", "3,b,c", "--apply"]);
-    replay.assert_exit(0, &[]);
+    replay.assert_exit(0, &["can arrive after updates and deletes"]);
     assert_eq!(site.changes(), earlier + " c1 c2 c5 c3");
 
     // Nothing links an updated row without a key to its record.
