@@ -86,8 +86,8 @@ pub(super) const ROWS: &[OptionRow] = &[
     connector("resolve.create.table.like.schema", "false", BINLOG, NoEffect("columns are read from the catalog, not from DDL"), "Whether Debezium looks up an unknown table that CREATE TABLE ... LIKE copies."),
     connector("include.query", "false", BINLOG, NoEffect("the event router does not send the source block, which would contain the statement"), "Whether change events include their SQL statement."),
     connector("min.row.count.to.stream.results", "1000", BINLOG, Better("a snapshot never holds a whole table in memory"), "Size from which a snapshot streams a table's rows."),
-    connector("snapshot.select.statement.overrides", "", BINLOG, WHOLE_SNAPSHOT, "Tables whose snapshot uses a custom query. For MySQL, it is rejected unless snapshot.mode is no_data.").with_exceptions(OTHER_SNAPSHOTS),
-    connector("snapshot.include.collection.list", "", BINLOG, WHOLE_SNAPSHOT, "Tables that a snapshot reads. For MySQL, it is rejected if a snapshot is taken and the list may omit an outbox.").with_exceptions(OTHER_SNAPSHOTS),
+    connector("snapshot.select.statement.overrides", "", BINLOG, WHOLE_SNAPSHOT, "Tables whose snapshot uses a custom query. For MySQL, it is rejected unless snapshot.mode is no_data.").with_exceptions(OTHER_SNAPSHOTS).without_router(OnlyDefault("outboxd.snapshot.filter selects the rows of the snapshot")),
+    connector("snapshot.include.collection.list", "", BINLOG, WHOLE_SNAPSHOT, "Tables that a snapshot reads. For MySQL, it is rejected if a snapshot is taken and the list may omit an outbox.").with_exceptions(OTHER_SNAPSHOTS).without_router(OnlyDefault("the snapshot reads every listed table")),
 
     // Value representation.
     connector("bigint.unsigned.handling.mode", "long", MYSQL, Honoured, "Representation of BIGINT UNSIGNED values: long, in which values from 2^63 are negative, or precise."),

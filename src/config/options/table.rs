@@ -470,8 +470,6 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     connector("snapshot.isolation.mode", "serializable", WAL, NoEffect(FIXED_SNAPSHOT_METHOD), "Transaction isolation level of the snapshot.").with_exceptions(SNAPSHOT_TUNING),
     connector("snapshot.locking.mode", "none", WAL, NoEffect(FIXED_SNAPSHOT_METHOD), "Determines how tables are locked during a snapshot.").with_exceptions(SNAPSHOT_TUNING),
     connector("snapshot.query.mode", "select_all", WAL, NoEffect(FIXED_SNAPSHOT_METHOD), "Determines how the snapshot query is built.").with_exceptions(SNAPSHOT_TUNING).without_router(OnlyDefault(JAVA_ONLY)),
-    connector("snapshot.include.collection.list", "", WAL, NoEffect(FIXED_SNAPSHOT_METHOD), "Tables that the snapshot reads.").with_exceptions(SNAPSHOT_TUNING).without_router(OnlyDefault("the snapshot reads every listed table")),
-    connector("snapshot.select.statement.overrides", "", WAL, NoEffect(FIXED_SNAPSHOT_METHOD), "Tables whose snapshot has its own query.").with_exceptions(SNAPSHOT_TUNING).without_router(OnlyDefault("outboxd.snapshot.filter selects the rows of the snapshot")),
     connector("snapshot.*", "", WAL, NoEffect(FIXED_SNAPSHOT_METHOD), "Other snapshot settings.").with_exceptions(SNAPSHOT_TUNING),
     connector("incremental.snapshot.*", "", WAL, NoEffect(FIXED_SNAPSHOT_METHOD), "Incremental snapshot settings.").with_exceptions(SNAPSHOT_TUNING),
     connector("read.only", "false", WAL, NoEffect(FIXED_SNAPSHOT_METHOD), "Whether incremental snapshots write watermarks.").with_exceptions(SNAPSHOT_TUNING),
