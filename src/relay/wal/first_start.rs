@@ -162,6 +162,9 @@ impl<'c> FirstStart<'c> {
         let (count, total) =
             counted.unwrap_or_else(|| (Some("an unknown number of rows".to_owned()), 0));
         let held = self.prepare(&*session, stream, facts, None).await?;
+        if self.table_wait.needs_snapshot && stream.publication.is_none() {
+            self.gaps.on_late_publication(&*session).await?;
+        }
 
         if let Some(held) = held
             && self

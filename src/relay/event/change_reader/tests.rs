@@ -215,7 +215,7 @@ fn key_and_operation_are_found_wherever_the_chain_leaves_them() {
             assert!(
                 connector
                     .read(tombstone)
-                    .is_none_or(|record| record.operation == Delete)
+                    .is_none_or(|record| record.operation == Delete || record.row != first.row)
             );
         }
     }

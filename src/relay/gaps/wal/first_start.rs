@@ -6,10 +6,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::mark::mark_at;
+use super::tracker::Tracker;
 use super::{Gaps, Stored};
 use crate::model::{Xid, list_names};
 use crate::relay::gaps::ledger::{Backfill, BackfillState, Gap, GapBoundary, KnownTables};
-use crate::source::postgres::{PublicationFingerprint, SlotSession, SourceError};
+use crate::source::postgres::{Observation, PublicationFingerprint, SlotSession, SourceError};
 
 /// The state of the database just before the holding slot was created.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,11 +83,26 @@ impl Gaps {
             return Ok(());
         }
 
+        Self::add_unstreamed_period(&mut tracker, now, "listed");
+        Ok(())
+    }
+
+    /// Like [`Self::check_corrected_names`], for outboxes that were awaited without a publication.
+    pub(in crate::relay) async fn on_late_publication(
+        &self,
+        database: &dyn SlotSession,
+    ) -> Result<(), SourceError> {
+        let now = database.observe(self.source(), &[]).await?;
+        Self::add_unstreamed_period(&mut self.tracker_for_change(), now, "published");
+        Ok(())
+    }
+
+    fn add_unstreamed_period(tracker: &mut Tracker, now: Observation, until: &str) {
         let tables = Vec::from_iter(tracker.tables.iter().map(|(_, name)| name.to_string()));
         let gap = Gap {
             id: tracker.ledger.allocate_id(now.time),
             cause: format!(
-                "{} may have had events before it was listed",
+                "{} may have had events before it was {until}",
                 list_names(&tables)
             ),
             tables,
@@ -102,7 +118,6 @@ impl Gaps {
             ..Gap::default()
         };
         tracker.ledger.put(gap);
-        Ok(())
     }
 
     /// Returns the note for a holding slot that exists without one, and needs this transaction.
