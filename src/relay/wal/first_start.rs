@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::partition_topics::check_partition_topics;
 use super::failover::apply_failover;
 use super::findings::AwaitedTable;
 use super::holding_slot::HoldingSlot;
@@ -161,6 +162,14 @@ impl<'c> FirstStart<'c> {
         let counted = counted.or_log("the number of existing rows")?;
         let (count, total) =
             counted.unwrap_or_else(|| (Some("an unknown number of rows".to_owned()), 0));
+
+        let skips_rows = source.snapshot == SnapshotMode::NoData && !self.table_wait.needs_snapshot;
+        for outbox in stream.tables.iter().filter(|_| !skips_rows) {
+            if let Some(refusal) = check_partition_topics(outbox, stream, config) {
+                return Err(Failure::Unusable(refusal.to_string()));
+            }
+        }
+
         let held = self.prepare(&*session, stream, facts, None).await?;
         if self.table_wait.needs_snapshot && stream.publication.is_none() {
             self.gaps.on_late_publication(&*session).await?;
@@ -176,7 +185,6 @@ impl<'c> FirstStart<'c> {
             return Ok(None);
         }
 
-        let skips_rows = source.snapshot == SnapshotMode::NoData && !self.table_wait.needs_snapshot;
         if skips_rows || stream.tables.is_empty() {
             self.create_slot(&*session, held, count.as_deref()).await?;
             self.status

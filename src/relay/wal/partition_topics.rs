@@ -31,7 +31,7 @@ pub(in crate::relay) fn check_partition_topics(
     Some(Finding::warning(
         format!(
             "Partitions such as {partition} have topics of their own, but outboxd reads their stored rows as those \
-             of {root}. A snapshot therefore reaches only that table's topic, and audits, `find` and `replay` are refused."
+             of {root}. A first start with a snapshot, audits, `find` and `replay` are therefore refused."
         ),
         advice(format!(
             "make table.include.list match the partitions, but not {root}"

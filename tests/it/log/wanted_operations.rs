@@ -109,6 +109,8 @@ async fn partition_with_its_own_topic_is_not_read_through_its_root() {
     setup.run_command("check", &[]).assert_exit(0, &[FINDING]);
     let audit = setup.run_command("audit", &["--all"]);
     assert!(audit.to_string().contains(FINDING), "{audit}");
+    assert_ne!(setup.spawn().wait_for_exit().await, 0);
+    assert_eq!(database.slot_column("slot_name").await, None);
 
     setup.set("table.include.list", "public.events_.*");
     let mut outboxd = setup.start().await;
