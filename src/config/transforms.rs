@@ -278,7 +278,7 @@ fn refuse_unlisted_router(reader: &mut ConfigReader<'_>, router: &str, aliases: 
     list.extend(aliases.iter().map(String::as_str).filter(is_kept));
     let lines = format!("transforms={}", list.join(","));
 
-    let message = "no outbox event router is configured, and outboxd sends neither Debezium's change events nor flat rows";
+    let message = "no outbox event router is configured, and outboxd sends neither Debezium's change events nor flat rows for a file that defines one";
     let remedy = format!(
         "adding the router changes the topic, key and value for existing consumers, so keep this connector on \
          Debezium or, if they can change, set {lines}"

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::partition_topics::check_partition_topics;
 use super::failover::apply_failover;
 use super::findings::AwaitedTable;
 use super::holding_slot::HoldingSlot;
+use super::partition_topics::check_partition_topics;
 use super::table_wait::TableWait;
 use crate::config::PostgresSettings;
 use crate::model::{Cause, Lsn, MAX_LISTED_NAMES, Problem, UnsentReason, quantity};
