@@ -20,6 +20,12 @@ impl DebeziumVersion {
     pub(crate) const fn new(major: u8, minor: u8) -> Self {
         Self { major, minor }
     }
+
+    /// Returns whether the context headers include the run's ID. Versions before 3.2 have no such
+    /// headers, so a file that enables them for one gets all four.
+    pub(crate) const fn has_run_id(self) -> bool {
+        !matches!((self.major, self.minor), (3, 2 | 3))
+    }
 }
 
 impl Default for DebeziumVersion {

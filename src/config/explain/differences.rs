@@ -5,7 +5,6 @@ use crate::config::reader::ConfigReader;
 use crate::config::{
     Connector, FirstChange, MySqlSettings, PostgresSettings, Settings, SqlServerSettings,
 };
-use crate::model::DebeziumVersion;
 use crate::router::Place;
 use crate::source::postgres::{PublicationAutocreate, SnapshotMode, TableKind};
 
@@ -127,8 +126,7 @@ fn record_differences(config: &Settings) -> impl Iterator<Item = String> {
             "Trace headers are sent even without an exporter, whereas Debezium sends them only if OpenTelemetry is installed.",
         ),
         (
-            config.context_headers.is_some()
-                && config.changes.version >= DebeziumVersion::new(3, 4),
+            config.context_headers.is_some() && config.changes.version.has_run_id(),
             "The four __debezium.context.* headers are sent, as in Debezium 3.4 and later; set extended.headers.enabled=false to omit them if consumers expect the record format of an older version.",
         ),
         (

@@ -192,6 +192,10 @@ fn version_is_asked_for_only_where_it_matters() {
         version(ConfigFixture::minimal(&old_names)),
         DebeziumVersion::LATEST
     );
+
+    let own_mapping = envelope(&old_names).set("outboxd.message.topic=orders");
+    assert!(version(own_mapping).has_run_id());
+    assert!(!version(envelope(&[(VERSION, "3.3")])).has_run_id());
 }
 
 #[test]

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use crate::config::{ContextHeaders, PostgresSettings, Settings};
-use crate::model::DebeziumVersion;
 use crate::relay::error::Failure;
 use crate::source::SourceOrigin;
 use crate::source::poll::interface::PollSource;
@@ -35,7 +34,7 @@ pub(crate) fn build_translator(
         Some(context) => {
             let values = [&context.logical_name, "0", origin.connector, run_id];
             let values = values.map(str::to_owned);
-            let has_run_id = config.changes.version >= DebeziumVersion::new(3, 4);
+            let has_run_id = config.changes.version.has_run_id();
             let headers = ContextHeaders::NAMES.into_iter().zip(values);
             headers.take(if has_run_id { 4 } else { 3 }).collect()
         }
