@@ -3,7 +3,7 @@
 //! Its digest is stored and compared across releases, so the text of a configuration must not change.
 
 use super::{
-    Condition, MessageOptions, Predicate, RouterSettings, RoutingKey, Transform, TransformChain,
+    ChainStep, Condition, MessageOptions, Predicate, RouterSettings, RoutingKey, Transform, TransformChain,
 };
 
 impl RouterSettings {
@@ -39,13 +39,13 @@ impl TransformChain {
                 Transform::Map(map) => map.signature(),
                 Transform::Filter => "drop".to_owned(),
                 _ if gets_events && step.drops_nulls() => "drop null".to_owned(),
-                // Stored signatures omit the transforms that a predicate keeps from a router's events.
+                // Stored signatures omit the transforms that may leave a router's events alone.
                 Transform::Reshape(reshape)
-                    if reshape.changes_topic()
-                        && (router.is_none() || step.condition.is_none()) =>
+                    if router.is_some() && (reshape.is_unwrap() || !gets_every_value(step)) =>
                 {
-                    reshape.signature()
+                    return None;
                 }
+                Transform::Reshape(reshape) if reshape.changes_topic() => reshape.signature(),
                 _ => return None,
             };
             let condition = step.condition.as_ref().map(Condition::signature);
@@ -53,6 +53,13 @@ impl TransformChain {
         });
         Vec::from_iter(lines).join("\n")
     }
+}
+
+/// Returns whether a step applies to every record whose value is not null.
+fn gets_every_value(step: &ChainStep) -> bool {
+    step.condition.as_ref().is_none_or(|condition| {
+        condition.negated && matches!(condition.predicate, Predicate::RecordIsTombstone)
+    })
 }
 
 impl Condition {

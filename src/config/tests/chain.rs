@@ -156,6 +156,22 @@ fn signatures_of_released_chains_are_unchanged() {
 }
 
 #[test]
+fn signature_has_a_transform_after_the_router_only_if_that_moves_events() {
+    let signature =
+        |fixture: ConfigFixture| fixture.config_ignoring_warnings().transforms.signature();
+
+    let unwrap = fixture("outbox,unwrap")
+        .set("transforms.unwrap.delete.tombstone.handling.mode=rewrite-with-tombstone")
+        .set("transforms.unwrap.route.by.field=kind");
+    assert_eq!(signature(unwrap), "");
+
+    let unless_null = fixture("outbox,topic")
+        .set("transforms.topic.predicate=isNull")
+        .set("transforms.topic.negate=true");
+    assert!(signature(unless_null).contains("field=id"));
+}
+
+#[test]
 fn chains_that_cannot_be_reproduced_are_refused() {
     for (fixture, expected) in [
         (fixture("topic,only"), "transforms.only.type"),
