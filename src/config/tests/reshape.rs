@@ -370,6 +370,7 @@ fn invalid_or_unsupported_option_is_refused_by_name() {
         ("ValueToKey fields=a,a", "fields"),
         ("kafka:ReplaceField$Key renames=a", "renames"),
         ("kafka:HoistField$Key", "field"),
+        ("aiven:ExtractTopic$Value field.name=a.b", "field.name"),
         (
             "kafka:HeaderFrom$Key fields=a,b headers=a operation=copy",
             "headers",

@@ -126,7 +126,16 @@ pub(super) fn read_aiven(
     options: &mut TransformOptions<'_, '_>,
     side: RecordSide,
 ) -> Option<ReshapeKind> {
-    let path = Vec::from_iter(options.text("field.name").map(str::to_owned));
+    let field = options.text("field.name");
+    if field.is_some_and(|name| name.contains('.')) {
+        let message =
+            "a dot selects a nested field in only some builds of this transform, so the topic is not known";
+        let remedy = "use io.confluent.connect.transforms.ExtractTopic, whose field is a name or, with \
+                      field.format=JSON_PATH, a path such as $.after.topic";
+        return options.refuse("field.name", message, remedy);
+    }
+
+    let path = Vec::from_iter(field.map(str::to_owned));
     read_extract_topic(options, TopicSource::Field(side, path))
 }
 
