@@ -12,8 +12,8 @@ use super::columns::TableColumns;
 use super::event_row::{ChangePart, EventRow, Operation};
 use super::headers::OLD_KEY_HEADER;
 use super::position::Position;
-use super::problem::{EventProblem, TableProblem};
-use crate::convert::{self, ConvertError, Data, Schema};
+use super::problem::{TableProblem, TranslationFailure};
+use crate::convert::{self, Data, Schema};
 use crate::model::{ChangeOptions, Operations, Relation, SourceTopics, TableFacts};
 use crate::router::{ConnectRecord, ENVELOPE_SUFFIX, Part, RecordHeader};
 use format::EnvelopeFormat;
@@ -146,7 +146,7 @@ impl ChangeTable {
         &self,
         change: &EventRow<'_>,
         position: Position,
-    ) -> Result<ConnectRecord, EventProblem> {
+    ) -> Result<ConnectRecord, TranslationFailure> {
         use RowVersion::{New, Old};
         let changes_key = self.changes_key(change);
         let origin = change.origin.as_deref();
@@ -176,7 +176,7 @@ impl ChangeTable {
         Ok(record)
     }
 
-    fn key_of(&self, change: &EventRow<'_>, version: RowVersion) -> Result<Part, ConvertError> {
+    fn key_of(&self, change: &EventRow<'_>, version: RowVersion) -> Result<Part, TranslationFailure> {
         Ok(match &self.key {
             Some((schema, key)) => Part::new(Arc::clone(schema), key.read(change, version)?),
             None => Part::NULL,

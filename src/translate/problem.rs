@@ -25,7 +25,7 @@ pub(crate) enum TranslationFailure {
     Selector(SelectorError),
     /// The event's document lacks this payload property.
     MissingPayload(String),
-    /// The record does not suit a transform, as this message explains.
+    /// The record does not suit a transform or its schema, as this message explains.
     Transform(String),
     /// The key or value has no usable Avro schema.
     Schema(SchemaRejection),

@@ -6,7 +6,7 @@ use crate::convert::{Column, ConvertError, Converter, Data, Field, Kind, Schema,
 use crate::model::{ChangeOptions, Row, TableName, Value};
 use crate::translate::columns::TableColumns;
 use crate::translate::event_row::{EventRow, Operation};
-use crate::translate::problem::TableProblem;
+use crate::translate::problem::{TableProblem, TranslationFailure};
 
 /// The columns of a key, or of an envelope's rows.
 pub(super) struct RowStruct {
@@ -95,7 +95,7 @@ impl RowStruct {
         &self,
         change: &EventRow<'_>,
         version: RowVersion,
-    ) -> Result<Data, ConvertError> {
+    ) -> Result<Data, TranslationFailure> {
         let old_row = change.old_row.as_deref();
         let row = match (version, old_row) {
             (RowVersion::Old, Some(old_row)) => old_row,
@@ -107,7 +107,11 @@ impl RowStruct {
 
         let mut values = Vec::with_capacity(self.fields.len());
         for (field, index) in self.fields.iter().zip(&self.indexes) {
-            values.push(field.read(value_at(row, old_row, *index))?);
+            let value = field.read(value_at(row, old_row, *index))?;
+            if let Data::Array(elements) = &value {
+                field.check_elements(elements)?;
+            }
+            values.push(value);
         }
         Ok(Data::Struct(values))
     }
@@ -133,6 +137,21 @@ impl RowField {
             Some(Value::Unchanged) => Ok(self.unavailable.clone()),
             None => Err(ConvertError::Unchanged),
         }
+    }
+
+    /// Rejects a NULL in an array whose elements Debezium declares as required, such as enums.
+    fn check_elements(&self, elements: &[Data]) -> Result<(), TranslationFailure> {
+        if let Kind::Array(element) = &self.column.schema().kind
+            && !element.optional
+            && elements.iter().any(Data::is_null)
+        {
+            return Err(TranslationFailure::Transform(format!(
+                "the array in column {} contains a NULL, which Debezium's schema for its type does not allow; \
+                 if no consumer reads the column, leave it out with column.exclude.list",
+                self.name
+            )));
+        }
+        Ok(())
     }
 }
 

@@ -126,6 +126,20 @@ fn type_that_only_debezium_sends_is_refused_until_its_column_is_excluded() {
 }
 
 #[test]
+fn null_among_enums_is_rejected_until_its_column_is_excluded() {
+    let labels = vec!["a".to_owned()];
+    let described = describe(ColumnType::Array(ColumnType::Enum { labels }.into()));
+    let insert = EventRow::inserted(ID, row(["1", "{a,NULL}"]));
+
+    let table = build(&described, |_| {}).unwrap();
+    let result = table.record(&insert, Position::outside_wal());
+    assert!(format!("{result:?}").contains("column value contains a NULL"));
+
+    let table = build(&described, exclude_value).unwrap();
+    assert_eq!(records(&table, insert), ["{id=1} after={id=1}"]);
+}
+
+#[test]
 fn columns_that_get_one_name_are_refused() {
     let mut table = built_in(TypeOid::TEXT);
     table.0.columns[0].name = "a-b".to_owned();
