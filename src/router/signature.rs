@@ -3,7 +3,8 @@
 //! Its digest is stored and compared across releases, so the text of a configuration must not change.
 
 use super::{
-    ChainStep, Condition, MessageOptions, Predicate, RouterSettings, RoutingKey, Transform, TransformChain,
+    ChainStep, Condition, MessageOptions, Predicate, RouterSettings, RoutingKey, Transform,
+    TransformChain,
 };
 
 impl RouterSettings {

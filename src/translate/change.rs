@@ -176,7 +176,11 @@ impl ChangeTable {
         Ok(record)
     }
 
-    fn key_of(&self, change: &EventRow<'_>, version: RowVersion) -> Result<Part, TranslationFailure> {
+    fn key_of(
+        &self,
+        change: &EventRow<'_>,
+        version: RowVersion,
+    ) -> Result<Part, TranslationFailure> {
         Ok(match &self.key {
             Some((schema, key)) => Part::new(Arc::clone(schema), key.read(change, version)?),
             None => Part::NULL,

@@ -128,8 +128,7 @@ pub(super) fn read_aiven(
 ) -> Option<ReshapeKind> {
     let field = options.text("field.name");
     if field.is_some_and(|name| name.contains('.')) {
-        let message =
-            "a dot selects a nested field in only some builds of this transform, so the topic is not known";
+        let message = "a dot selects a nested field in only some builds of this transform, so the topic is not known";
         let remedy = "use io.confluent.connect.transforms.ExtractTopic, whose field is a name or, with \
                       field.format=JSON_PATH, a path such as $.after.topic";
         return options.refuse("field.name", message, remedy);
