@@ -298,10 +298,10 @@ impl Audit {
                 return ControlFlow::Continue(());
             };
             let event = (row.table.table.name().clone(), row.digest.id);
-            // An update explains why a row differs from its skipped insert, or why an old row is selected.
+            // An update explains why an old row is selected.
             let is_updated = *near_match == NearMatch::Updated;
             let verdict = match self.decisions.get(&event) {
-                Some(decision) if decision.is_ambiguous && !is_updated => {
+                Some(decision) if decision.is_ambiguous => {
                     RowVerdict::Unknown(Doubt::MayBeDiscarded)
                 }
                 Some(_) => RowVerdict::Discarded,

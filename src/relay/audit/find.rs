@@ -147,6 +147,7 @@ impl EventSearch {
         let audit = Audit::compare(config, rows, &assumptions, Some(trace), &mut on_missing);
         let mut audit = Box::pin(audit).await?;
         audit.decisions.extend(skips);
+        audit.decisions.retain(|_, decision| !decision.is_ambiguous);
 
         // During an outage, the search is worth finishing only if a row is still waiting.
         if let Some(outage) = audit
@@ -195,12 +196,9 @@ impl EventSearch {
         let unknown = |reason: &str| EventState::Unknown(reason.to_owned());
         let is_blocker = |blocker: &Blocker| blocker.is_event(&event.id, &table.to_string());
         let decision = audit.decisions.get(&(table.clone(), digest.id));
-        let verdict = audit.verdicts.get(digest);
-        let decision = decision
-            .filter(|decision| !decision.is_ambiguous || verdict == Some(&RowVerdict::Discarded));
         let discarded = decision.map(|decision| EventState::Discarded(decision.reason.clone()));
 
-        Some(match verdict {
+        Some(match audit.verdicts.get(digest) {
             _ if event.absence.is_some() => unknown("the configuration produces no record for it"),
             Some(RowVerdict::Missing) => EventState::Missing,
             Some(RowVerdict::Unknown(Doubt::Unreadable)) => self.judge_passed_row(polled),
