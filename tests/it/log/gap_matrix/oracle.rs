@@ -47,7 +47,10 @@ impl Oracle<'_> {
         let expected = self.events.during.iter().filter(|_| !is_harmless);
         assert_eq!(ids(&lost), ids(expected), "the undelivered events");
         assert!(!is_harmless || gaps.is_empty(), "false alarm: {gaps:#?}");
-        self.assert_rows_remain(&lost, gaps.is_empty()).await;
+        // A period that warns of a row without a record pauses cleanup, like an open gap.
+        let period = &comment::read(self.database).await.unwrap_or_default()["unverified"];
+        let runs_cleanup = gaps.is_empty() && period["holds_cleanup"] != true;
+        self.assert_rows_remain(&lost, runs_cleanup).await;
         if gaps.is_empty() && !lost.is_empty() {
             let is_exempt = limits::may_go_unnoticed(case, &lost);
             assert!(is_exempt, "no gap is open, but these are lost: {lost:?}");
