@@ -142,7 +142,7 @@ async fn read_slot(
             _ => ControlFlow::Continue(()),
         }
     };
-    peek_copy(config, database, copy, end, &mut on_event).await?;
+    Box::pin(peek_copy(config, database, copy, end, &mut on_event)).await?;
     decoder.check()
 }
 

@@ -66,7 +66,7 @@ pub(crate) async fn peek(
         return Err(SourceError::Unusable(message).into());
     };
     let copy = SlotCopy::create(source, database.server()).await?;
-    peek_copy(config, database, copy, end, on_event).await
+    Box::pin(peek_copy(config, database, copy, end, on_event)).await
 }
 
 /// Invokes the callback for each event in a slot copy, up to the WAL position `end`.
