@@ -15,6 +15,8 @@ COMPLETED = re.compile(r"LOG:  duration: \S+ ms  (?:statement|execute [^:]+): (.
 EXEMPT = [
     # Row filters need PostgreSQL 15.
     "SELECT name, pg_catalog.pg_get_expr(r.prqual",
+    # The setting synchronized_standby_slots needs PostgreSQL 17.
+    "WITH preceding AS",
     # Only printed, as a suggested fix.
     "DISABLE ROW LEVEL SECURITY",
     # Part of the Rust API, but not called by outboxd.

@@ -43,5 +43,6 @@ def find_templates(root: Path, sources: list[str], keywords: str) -> Iterator[Te
             text = token["raw"] or unescape(token["string"] or "")
             if re.match(rf"\n?\(?({keywords}) ", text):
                 line = code.count("\n", 0, token.start()) + 1
-                parts = [collapse_whitespace(part) for part in re.split(r"\{[^{}]*\}", text)]
+                # A repeated PostgreSQL query is sent with constants in place of its parameters.
+                parts = [collapse_whitespace(part) for part in re.split(r"\{[^{}]*\}|\$\d+", text)]
                 yield Template(f"{path.relative_to(root)}:{line}", parts)
