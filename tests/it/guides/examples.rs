@@ -48,6 +48,7 @@ examples! {
     rabbitmq_example_delivers: "docs/sinks/rabbitmq.md" => deliver_to_rabbitmq,
     servicebus_example_delivers: "docs/sinks/servicebus.md" => deliver_to_service_bus,
     records_example_delivers: "docs/sinks/records.md" => deliver_from_wal,
+    envelope_example_delivers: "docs/sinks/change-events.md" => deliver_envelope,
     avro_example_delivers: "docs/sinks/avro.md" => deliver_as_avro,
 }
 
@@ -64,6 +65,15 @@ fn every_source_and_sink_page_has_a_tested_example() {
 async fn deliver_from_wal(example: Example) {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     assert_is_event(&stream_to_kafka(example, &database).await);
+}
+
+async fn deliver_envelope(mut example: Example) {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    example.replace("topic.prefix", &database.name);
+
+    let record = stream_to_kafka(example, &database).await;
+    let value: serde_json::Value = serde_json::from_str(&record.value_text()).expect("JSON");
+    assert_eq!(value["payload"]["after"]["payload"], PAYLOAD);
 }
 
 async fn deliver_with_verified_server(mut example: Example) {

@@ -60,7 +60,8 @@ async fn outbox_table_is_not_queried_while_streaming() {
     );
     assert!(queries.len() < 60, "{queries:#?}");
     for statement in &queries {
-        // A catalog query has a column named `outbox`.
+        // One catalog query has a column named `outbox`, and another has that name in an array.
+        let statement = statement.replace(r#"'{"outbox"}'"#, "");
         let names = [
             "public.outbox",
             "\"outbox\"",
