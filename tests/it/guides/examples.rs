@@ -69,9 +69,11 @@ async fn deliver_from_wal(example: Example) {
 
 async fn deliver_envelope(mut example: Example) {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    example.replace("topic.prefix", &database.name);
+    let kafka = &database.services.kafka;
+    example.replace("bootstrap.servers", kafka);
+    let outboxd = stream_event(example, &database).await;
 
-    let record = stream_to_kafka(example, &database).await;
+    let record = receive_record(outboxd, kafka, "claims.public.outbox").await;
     let value: serde_json::Value = serde_json::from_str(&record.value_text()).expect("JSON");
     assert_eq!(value["payload"]["after"]["payload"], PAYLOAD);
 }
