@@ -142,7 +142,8 @@ async fn connectors_that_cannot_move_are_reported_and_their_slots_watched() {
     topic::create_with_config(kafka, configs, 1, &[("cleanup.policy", "compact")]).await;
     let config = example_connector(&database);
     let mut without_router = config.clone();
-    without_router.retain(|key, _| !key.starts_with("transforms"));
+    // A router that is defined but not listed is refused.
+    without_router.remove("transforms");
     let other_slot = format!("{slot}_envelope");
     database
         .execute(&format!(
