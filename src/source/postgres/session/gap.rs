@@ -13,6 +13,13 @@ WITH RECURSIVE partitions (outbox, rel) AS (
   UNION ALL
     SELECT outbox, inhrelid FROM partitions JOIN pg_catalog.pg_inherits ON inhparent = rel)";
 
+/// What the server's statistics of rows cover.
+pub(crate) struct StatisticsSettings {
+    pub(crate) counts_rows: bool,
+    /// Whether an idle session reports its last transactions without starting another.
+    pub(crate) includes_idle_sessions: bool,
+}
+
 impl Database {
     /// Returns the publication's comment, or `None` if it has none or does not exist.
     async fn read_comment(&self, options: &SourceOptions) -> Result<Option<String>, SourceError> {
@@ -78,9 +85,21 @@ END",
         Ok(rows.first().map(|row| row.get(0)))
     }
 
+    pub(crate) async fn statistics_settings(&self) -> Result<StatisticsSettings, SourceError> {
+        let sql = "SELECT pg_catalog.current_setting('track_counts')::bool,
+                          pg_catalog.current_setting('server_version_num')::int >= 150000";
+        let row = self
+            .query_one("reading the settings for statistics", sql, &[])
+            .await?;
+        Ok(StatisticsSettings {
+            counts_rows: row.get(0),
+            includes_idle_sessions: row.get(1),
+        })
+    }
+
     /// Returns the server process and virtual ID of each open transaction whose role may delete from
-    /// one of these tables. Tables that have had no deletion, and replication sessions, are left out.
-    /// With `includes_updates`, an update counts like a deletion.
+    /// one of these tables. Replication sessions are left out. With `includes_updates`, an update counts
+    /// like a deletion.
     pub(crate) async fn transactions_of_deleters(
         &self,
         tables: &[RelationId],
@@ -94,10 +113,8 @@ END",
                AND pid <> pg_catalog.pg_backend_pid()
                AND pid NOT IN (SELECT pid FROM pg_catalog.pg_stat_replication)
                AND EXISTS (SELECT FROM partitions
-                           WHERE pg_catalog.pg_stat_get_tuples_deleted(rel) > 0
-                             AND pg_catalog.has_table_privilege(a.usesysid, outbox, 'DELETE')
-                              OR $2 AND pg_catalog.pg_stat_get_tuples_updated(rel) > 0
-                             AND pg_catalog.has_any_column_privilege(a.usesysid, outbox, 'UPDATE'))"
+                           WHERE pg_catalog.has_table_privilege(a.usesysid, outbox, 'DELETE')
+                              OR $2 AND pg_catalog.has_any_column_privilege(a.usesysid, outbox, 'UPDATE'))"
         );
         let rows = self
             .query(

@@ -87,8 +87,6 @@ async fn open_transaction_hides_no_earlier_deletion() {
     let fixture = Fixture::new().await;
     let delete = "DELETE FROM outbox WHERE aggregate_id LIKE 'deleted-%'";
     let write = format!("{}; {delete}", insert("deleted", 1));
-    fixture.run_in_new_session(&write).await;
-    fixture.wait_for_counter("n_tup_del", 1).await;
 
     let mut outboxd = fixture.start_with_checkpoint().await;
     fixture.deliver("older").await;
@@ -107,6 +105,25 @@ async fn open_transaction_hides_no_earlier_deletion() {
     gap.run_command().assert_exit(1, &["its open transaction"]);
 
     drop(session);
-    fixture.wait_for_counter("n_tup_del", 2).await;
+    fixture.wait_for_counter("n_tup_del", 1).await;
     gap.run_command().assert_exit(1, &["have been deleted"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn server_that_counts_no_rows_closes_no_gap() {
+    let fixture = Fixture::new().await;
+    let name = &fixture.database.name;
+    let stop_counting = format!("ALTER DATABASE {name} SET track_counts = off");
+    fixture.database.execute(&stop_counting).await;
+
+    let mut outboxd = fixture.start_with_checkpoint().await;
+    fixture.deliver("older").await;
+    pause(&mut outboxd).await;
+    let delete = "DELETE FROM outbox WHERE aggregate_id LIKE 'lost-%'";
+    let write = format!("{}; {delete}", insert("lost", 1));
+    fixture.run_unpublished(&write).await;
+    outboxd.send_control("resume").await;
+
+    let gap = wait_for_open_gap(&outboxd, "unknown").await;
+    gap.run_command().assert_exit(1, &["track_counts is off"]);
 }

@@ -260,7 +260,15 @@ pub(super) async fn wait_for_writers(
     while needs_stream && !has_slot_passed(config, end).await? {
         sleep(scale_interval(STATISTICS_DELAY)).await;
     }
-    Ok(None)
+    if !gap.has_backfill(BackfillState::Sent) {
+        return Ok(None);
+    }
+
+    // The first doubt about such a gap is final, so it must not be one that passes.
+    let names = outboxes.iter().map(|outbox| &outbox.table.name);
+    let wanted = StoredEvents::Wal(config).wanted_operations(names);
+    let database = Database::connect(source).await?;
+    Ok(find_delay(&database, &tables, wanted.updates).await?)
 }
 
 async fn has_slot_passed(

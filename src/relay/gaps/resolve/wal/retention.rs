@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 
 use super::sample::find_tails;
+use super::statistics::find_blind_spot;
 use crate::config::PostgresSettings;
 use crate::model::{Operations, Xid};
 use crate::relay::audit::AuditLimits;
@@ -110,6 +111,10 @@ pub(super) async fn find_doubt(
         return Ok(Some(format!(
             "the period may contain {operations}, which an audit can neither verify nor recover"
         )));
+    }
+
+    if let Some(reason) = find_blind_spot(database, wanted).await? {
+        return Ok(Some(reason));
     }
 
     if config.capture.cleanup_after.is_none()
