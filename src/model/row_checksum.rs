@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// definition must not change between releases.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RowChecksum {
-    crc32: u32,
+    pub(crate) crc32: u32,
     /// The size of the values, which tells an audit whether it can afford to read the row.
     pub(crate) bytes: u32,
 }

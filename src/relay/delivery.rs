@@ -87,7 +87,7 @@ use schemas::Schemas;
 use send::DeferredRecord;
 
 pub(super) use checkpoint::{Checkpoint, Transaction};
-pub(super) use dead_letter::{DEAD_LETTER_ID, DEAD_LETTER_OPERATION};
+pub(super) use dead_letter::{DEAD_LETTER_CHECKSUM, DEAD_LETTER_ID, DEAD_LETTER_OPERATION};
 pub(super) use health::{DeliveryHealth, SchemaWatch};
 pub(super) use producer::{DeliveryOutcome, Fencing, Producer};
 pub(super) use send::Sent;

@@ -31,6 +31,18 @@ impl EventTranslator {
         Some(key_id::column_name(relation, &table.id.indexes))
     }
 
+    /// Returns what ties a dead letter to a row: a checksum of the table's name and the new row. It must
+    /// not change between releases. The ID is not enough, because tables and later rows share it.
+    pub(crate) fn dead_letter_checksum(&self, event: &Event<'_>) -> Option<u32> {
+        let (table, change) = self.as_change(event)?;
+        let name = table.name.to_string();
+        let mut parts = vec![Some(name.as_bytes())];
+        for value in table.values(change) {
+            parts.push(value);
+        }
+        (change.part == ChangePart::NewRow).then(|| RowChecksum::of(parts.into_iter()).crc32)
+    }
+
     /// Hashes a change. Only an insert has the hash of its stored row, even after a column was added.
     pub(crate) fn hash_change(&self, event: &Event<'_>, hasher: &mut impl Hasher) {
         let Some((table, change)) = self.as_change(event) else {

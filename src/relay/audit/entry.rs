@@ -12,6 +12,8 @@ pub(super) struct RowEntry {
     flags: u8,
     /// Whether an unrouted row's key is not enough, so that a proof must have its values too.
     needs_values: bool,
+    /// Whether the id is a primary key, which other tables and later rows can have too.
+    pub(super) is_unrouted: bool,
 }
 
 /// A fact about a row. All but the first three concern unrouted tables.
@@ -32,13 +34,22 @@ pub(super) enum Flag {
 }
 
 impl RowEntry {
-    pub(super) fn new(Digest { id, content }: Digest, needs_values: bool) -> Self {
+    pub(super) fn routed(Digest { id, content }: Digest) -> Self {
         Self {
             id,
             content,
             records: 0,
             flags: 0,
+            needs_values: false,
+            is_unrouted: false,
+        }
+    }
+
+    pub(super) fn unrouted(digest: Digest, needs_values: bool) -> Self {
+        Self {
             needs_values,
+            is_unrouted: true,
+            ..Self::routed(digest)
         }
     }
 

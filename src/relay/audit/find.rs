@@ -100,9 +100,11 @@ impl EventSearch {
             ..Trace::default()
         };
         let (mut events, mut digests) = (Vec::new(), Vec::new());
+        let mut checksums = Vec::new();
         for_each_row(&mut rows, Order::Written, |row| {
             trace.add_topic(&row);
             digests.push(row.digest);
+            checksums.push(row.checksum);
             events.push(Whereabouts {
                 id: String::from_utf8_lossy(row.id).into_owned(),
                 row: Some(WrittenRow {
@@ -169,7 +171,7 @@ impl EventSearch {
         let Trace {
             records, values, ..
         } = audit.trace.take().unwrap_or_default();
-        assign_records(&mut events, &digests, records);
+        assign_records(&mut events, &digests, &checksums, records);
 
         let located = events.into_iter().enumerate().map(|(index, event)| {
             let state = event
@@ -288,7 +290,7 @@ impl Whereabouts {
     ) -> Result<Vec<Self>, Failure> {
         let records = read_latest(config, decoder, topics, limit).await?;
         let mut events = Vec::new();
-        assign_records(&mut events, &[], records);
+        assign_records(&mut events, &[], &[], records);
         Ok(events)
     }
 }
@@ -338,18 +340,32 @@ fn spellings(id: &str) -> Vec<String> {
 }
 
 /// Adds each record to the row that it proves. A record whose id no row has becomes an event of its
-/// own. `digests` are those of the rows in `events`.
-fn assign_records(events: &mut Vec<Whereabouts>, digests: &[Digest], records: Vec<TracedRecord>) {
+/// own. `digests` and `checksums` are those of the rows in `events`.
+fn assign_records(
+    events: &mut Vec<Whereabouts>,
+    digests: &[Digest],
+    checksums: &[Option<u32>],
+    records: Vec<TracedRecord>,
+) {
+    let with_checksums = digests.iter().zip(checksums);
+    let with_checksums = with_checksums.map(|(row, checksum)| (row.id, *checksum));
+    let by_checksum: HashMap<(IdHash, Option<u32>), usize> = with_checksums.zip(0..).collect();
     let by_digest: HashMap<Digest, usize> = digests.iter().copied().zip(0..).collect();
     let mut by_id: HashMap<IdHash, usize> = digests.iter().map(|row| row.id).zip(0..).collect();
     for TracedRecord {
         id,
         digest,
+        row_checksum,
         place,
         is_deleted,
     } in records
     {
-        let index = by_digest.get(&digest).copied().unwrap_or_else(|| {
+        let own_row = if place.is_dead_letter {
+            by_checksum.get(&(digest.id, row_checksum))
+        } else {
+            by_digest.get(&digest)
+        };
+        let index = own_row.copied().unwrap_or_else(|| {
             *by_id.entry(digest.id).or_insert_with(|| {
                 events.push(Whereabouts {
                     id,
@@ -360,10 +376,8 @@ fn assign_records(events: &mut Vec<Whereabouts>, digests: &[Digest], records: Ve
                 events.len() - 1
             })
         });
-        let is_proof = place.is_dead_letter
-            || digests
-                .get(index)
-                .is_none_or(|row| *row == digest && !is_deleted);
+        let has_row = index < digests.len();
+        let is_proof = !has_row || own_row.is_some() && !is_deleted;
         if let Some(event) = events.get_mut(index).filter(|_| is_proof) {
             event.places.push(place);
         }

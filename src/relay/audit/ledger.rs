@@ -22,6 +22,8 @@ pub(super) struct Ledger {
     bucket_starts: Vec<usize>,
     /// The id and [values](ChangeRecord::values) of each row whose key is not enough, sorted.
     values: Vec<(IdHash, u64)>,
+    /// The unrouted rows with the checksums that their dead letters would have, sorted.
+    checksums: Vec<(Digest, u32)>,
     shard: Shard,
     /// Records that have a row's id but match no row, with that id as text.
     strays: HashMap<Digest, String>,
@@ -89,6 +91,7 @@ impl Ledger {
             entries,
             bucket_starts,
             values: Vec::new(),
+            checksums: Vec::new(),
             shard,
             strays: HashMap::new(),
             records_without_row: 0,
@@ -99,6 +102,11 @@ impl Ledger {
     pub(super) fn with_values(self, mut values: Vec<(IdHash, u64)>) -> Self {
         values.sort_unstable();
         Self { values, ..self }
+    }
+
+    pub(super) fn with_checksums(self, mut checksums: Vec<(Digest, u32)>) -> Self {
+        checksums.sort_unstable();
+        Self { checksums, ..self }
     }
 
     fn has_values(&self, id: IdHash, change: &ChangeRecord) -> bool {
@@ -189,12 +197,7 @@ impl Ledger {
             return;
         }
         if evidence.is_dead_letter {
-            // A rejected update explains why a row cannot be sent, but not why its insert is absent.
-            let unsendable = Digest::of_unsendable_row(&evidence.id);
-            rows.iter_mut()
-                .filter(|row| !evidence.is_later_change || row.digest() == unsendable)
-                .for_each(|row| row.set(Flag::DeadLetter, true));
-            return;
+            return self.add_dead_letter(evidence);
         }
         let matching_rows = rows.iter_mut().filter(|row| row.content == content);
         if let Some(row) = matching_rows.min_by_key(|row| row.records) {
@@ -208,14 +211,47 @@ impl Ledger {
         }
     }
 
-    /// Credits an event that is still to be delivered to at most one row, and returns whether there
-    /// was one. If `content` is `None`, only the id is compared.
+    /// Marks the routed rows with a dead letter's id, or the unrouted ones with its checksum.
+    fn add_dead_letter(&mut self, evidence: &Evidence<'_>) {
+        let checksums = std::mem::take(&mut self.checksums);
+        let has_checksum = |row: &RowEntry| {
+            let mut checksum = evidence.row_checksum.iter();
+            checksum.any(|checksum| checksums.binary_search(&(row.digest(), *checksum)).is_ok())
+        };
+        // A rejected update explains why a row cannot be sent, but not why its insert is absent.
+        let unsendable = Digest::of_unsendable_row(&evidence.id);
+
+        for row in self.rows_with_id(evidence.digest.id) {
+            let is_own = if row.is_unrouted {
+                has_checksum(row) && (!evidence.is_later_change || row.digest() == unsendable)
+            } else {
+                !evidence.is_unrouted_dead_letter()
+            };
+            if is_own {
+                row.set(Flag::DeadLetter, true);
+            }
+        }
+        self.checksums = checksums;
+    }
+
+    /// Like [`Self::add_pending`], for an unrouted table's insert that has no recognisable record.
+    pub(super) fn add_pending_unsendable(&mut self, id: &[u8]) -> bool {
+        let mut rows = self
+            .rows_with_digest(Digest::of_unsendable_row(id))
+            .iter_mut();
+        let row = rows.find(|row| row.is_absent() && row.is_unrouted);
+        row.map(|row| row.set(Flag::Pending, true)).is_some()
+    }
+
+    /// Credits an event that is still to be delivered to at most one routed row, and returns whether
+    /// there was one. If `content` is `None`, only the id is compared.
     pub(super) fn add_pending(&mut self, id: IdHash, content: Option<u32>) -> bool {
         let rows = self.rows_with_id(id);
         let is_only_row = rows.len() == 1;
         let is_match = |row: &&mut RowEntry| {
             // A row that was updated after its insert no longer matches its pending event.
-            row.is_absent() && (is_only_row || content.is_none_or(|hash| hash == row.content))
+            let has_content = is_only_row || content.is_none_or(|hash| hash == row.content);
+            row.is_absent() && !row.is_unrouted && has_content
         };
         let row = rows.iter_mut().find(is_match);
         row.map(|row| row.set(Flag::Pending, true)).is_some()
@@ -271,9 +307,11 @@ impl Ledger {
         for rows in self.entries.chunk_by(|a, b| a.id == b.id) {
             let absent_count = rows.iter().filter(|row| row.is_absent()).count();
             for twins in rows.chunk_by(|a, b| a.content == b.content) {
+                let is_only_candidate =
+                    |row: &RowEntry| absent_count == 1 || row.is_unrouted && twins.len() == 1;
                 // It is not known which of several identical rows a record belongs to.
                 if let Some(row) = twins.iter().find(|row| row.is_absent())
-                    && !(row.has(Flag::DeadLetter) && absent_count == 1)
+                    && !(row.has(Flag::DeadLetter) && is_only_candidate(row))
                 {
                     let is_shared = twins.iter().any(|row| !row.is_absent());
                     let near_match = if is_shared || row.has(Flag::DeadLetter) {
@@ -307,13 +345,14 @@ mod tests {
 
     /// A record is `id=value`, followed by `!` for a dead letter or `?` for another connector's.
     fn ledger(rows: &[&str], records: &[&str]) -> Ledger {
-        let entries = rows.iter().map(|row| RowEntry::new(digest(row), false));
+        let entries = rows.iter().map(|row| RowEntry::routed(digest(row)));
         let mut ledger = Ledger::new(entries.collect(), Shard::ALL);
         for record in records {
             ledger.add_record(Some(&Evidence {
                 parts: [None, None],
                 change: None,
                 is_later_change: false,
+                row_checksum: None,
                 id: record.split('=').next().unwrap().as_bytes().into(),
                 digest: digest(record.trim_end_matches(['!', '?'])),
                 is_dead_letter: record.ends_with('!'),
@@ -390,7 +429,7 @@ mod tests {
             ("CU", true, Some(NearMatch::OtherContent)),
             ("Cd", true, Some(NearMatch::Deleted)),
         ] {
-            let entry = RowEntry::new(row, compares_values);
+            let entry = RowEntry::unrouted(row, compares_values);
             let mut ledger = Ledger::new(vec![entry], Shard::ALL)
                 .with_values(vec![(row.id, change('c').values)]);
 
@@ -433,6 +472,16 @@ mod tests {
             (digest("2=a"), NearMatch::OtherContent),
         ];
         assert_eq!(close(ledger).1, HashMap::from(expected));
+    }
+
+    #[test]
+    fn pending_event_of_another_table_hides_no_unrouted_row() {
+        let row = digest("1=a");
+        let mut ledger = Ledger::new(vec![RowEntry::unrouted(row, false)], Shard::ALL);
+
+        assert!(!ledger.add_pending(row.id, None));
+        assert!(!ledger.add_pending_unsendable(b"1"));
+        assert_eq!(close(ledger).1, HashMap::from([(row, NearMatch::None)]));
     }
 
     #[test]

@@ -12,7 +12,6 @@ use super::verdict::Assumptions;
 use crate::clock;
 use crate::config::PostgresSettings;
 use crate::convert;
-use crate::model::key_id::NO_ID;
 use crate::model::{ErrorChain, Lsn, scale_interval};
 use crate::relay::changes::ChangeConfig;
 use crate::relay::changes::PositionSnapshot;
@@ -149,11 +148,12 @@ async fn read_slot(
 /// Credits a pending event to a row, and returns whether there was one.
 fn add_pending(event: &PendingEvent, decoder: &mut RecordDecoder, ledger: &mut Ledger) -> bool {
     let id = event.id.as_bytes();
-    let is_insert = event
-        .operation
-        .is_none_or(|operation| operation == Operation::Insert);
+    let is_insert = event.operation == Some(Operation::Insert);
     let Ok(record) = &event.record else {
-        return is_insert && ledger.add_pending(IdHash::new(id), None);
+        return match event.operation {
+            Some(_) => is_insert && ledger.add_pending_unsendable(id),
+            None => ledger.add_pending(IdHash::new(id), None),
+        };
     };
 
     let parts @ [key, value] = [record.key.as_deref(), record.value.as_deref()];
@@ -163,19 +163,16 @@ fn add_pending(event: &PendingEvent, decoder: &mut RecordDecoder, ledger: &mut L
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_deref()))
     };
-    if event.operation.is_some()
-        && let Some(change) = decoder.read_change(&record.topic, parts, headers)
-    {
-        // Without a key in the record, a row that was updated since is recognised only by the event's id.
-        let is_new_row = change.id.is_none() && is_insert;
-        return ledger.add_pending_change(Digest::of_change(id, &change), &change)
-            || is_new_row
-                && event.id != NO_ID
-                && ledger.add_pending(IdHash::new(id), Some(change.row as u32));
+    if event.operation.is_none() {
+        let digest = Digest::new(id, &record.topic, key, value);
+        return ledger.add_pending(digest.id, Some(digest.content));
     }
 
-    let digest = Digest::new(id, &record.topic, key, value);
-    is_insert && ledger.add_pending(digest.id, Some(digest.content))
+    match decoder.read_change(&record.topic, parts, headers) {
+        Some(change) => ledger.add_pending_change(Digest::of_change(id, &change), &change),
+        // The row's own record cannot be read back either.
+        None => is_insert && ledger.add_pending_unsendable(id),
+    }
 }
 
 async fn read_changes(

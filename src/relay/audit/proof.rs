@@ -6,7 +6,7 @@
 //! not compared.
 //!
 //! Without the router, a record proves a row if it is the insert of that table and primary key. Cleanup
-//! compares all columns too.
+//! compares all columns too, and so does a dead letter's checksum.
 
 use std::borrow::Cow;
 use std::hash::{BuildHasher, Hash};
@@ -15,7 +15,7 @@ use foldhash::quality::FixedState;
 
 use crate::config::{ContextHeaders, Settings};
 use crate::model::Record;
-use crate::relay::delivery::{DEAD_LETTER_ID, DEAD_LETTER_OPERATION};
+use crate::relay::delivery::{DEAD_LETTER_CHECKSUM, DEAD_LETTER_ID, DEAD_LETTER_OPERATION};
 use crate::relay::event::ids::{IdHash, decode_id};
 use crate::relay::event::{ChangeRecord, RecordDecoder};
 use crate::router::ID_HEADER;
@@ -96,6 +96,8 @@ pub(in crate::relay) struct Evidence<'r> {
     pub(in crate::relay) is_dead_letter: bool,
     /// Whether the dead letter is that of an update or a delete.
     pub(in crate::relay) is_later_change: bool,
+    /// The checksum of the unrouted row that the dead letter stands for.
+    pub(in crate::relay) row_checksum: Option<u32>,
     pub(in crate::relay) origin: RecordOrigin,
     /// Set if the record is from an unrouted table.
     pub(in crate::relay) change: Option<ChangeRecord>,
@@ -111,11 +113,13 @@ impl<'r> Evidence<'r> {
         let [connector_header, ..] = ContextHeaders::NAMES;
         let (mut id, mut dead_letter_id, mut sender) = (None, None, None);
         let mut is_later_change = false;
+        let mut row_checksum = None;
         for (name, value) in record.headers() {
             match name {
                 ID_HEADER => id = id.or(value),
                 DEAD_LETTER_ID => dead_letter_id = value,
                 DEAD_LETTER_OPERATION => is_later_change = true,
+                DEAD_LETTER_CHECKSUM => row_checksum = value.and_then(parse_checksum),
                 name if name == connector_header => sender = value,
                 _ => {}
             }
@@ -141,6 +145,7 @@ impl<'r> Evidence<'r> {
             id,
             is_dead_letter: dead_letter_id.is_some(),
             is_later_change,
+            row_checksum,
             origin,
             change: None,
         })
@@ -153,6 +158,7 @@ impl<'r> Evidence<'r> {
             parts: [change.key.take().map(Cow::Owned), None],
             is_dead_letter: false,
             is_later_change: false,
+            row_checksum: None,
             origin: RecordOrigin::of(&id, is_own.or(change.is_own)),
             id: id.into(),
             change: Some(change),
@@ -164,6 +170,11 @@ impl<'r> Evidence<'r> {
         change.map_or(Operation::Insert, |change| change.operation)
     }
 
+    /// Returns whether this is the dead letter of a change that was sent without the router.
+    pub(super) const fn is_unrouted_dead_letter(&self) -> bool {
+        self.is_later_change || self.row_checksum.is_some()
+    }
+
     /// Returns whether the id can be that of a row. `has_row_ids` says so for the `id` header.
     pub(super) const fn names_row(&self, has_row_ids: bool) -> bool {
         has_row_ids || self.is_dead_letter || self.change.is_some()
@@ -173,6 +184,10 @@ impl<'r> Evidence<'r> {
 /// Returns the name by which the connector's records identify it.
 pub(in crate::relay) fn connector_name(config: &Settings) -> String {
     config.topic_prefix.clone()
+}
+
+fn parse_checksum(header: &[u8]) -> Option<u32> {
+    std::str::from_utf8(header).ok()?.parse().ok()
 }
 
 pub(super) fn is_uuid(id: &[u8]) -> bool {

@@ -9,6 +9,7 @@ use super::proof::{Digest, is_uuid};
 use super::verdict::Assumptions;
 use super::{CLOCK_SKEW_MS, MAX_ROWS, TIME_ZONE_MS, unix_millis};
 use crate::clock;
+use crate::config::PoisonPolicy;
 use crate::convert;
 use crate::model::{Record, Relation, TypeOid, Value, key_id};
 use crate::relay::error::{EventLocation, Failure};
@@ -35,6 +36,8 @@ pub(super) struct AuditedRow<'r> {
     time_type: Option<TypeOid>,
     pub(super) output: RowOutput<'r>,
     is_unrouted: bool,
+    /// See [`EventTranslator::dead_letter_checksum`].
+    pub(super) checksum: Option<u32>,
     /// What the record of an unrouted row says when it is read back.
     pub(super) change: Option<ChangeRecord>,
 }
@@ -162,6 +165,7 @@ fn visit_event<T>(
     let id = &*translator.row_id(event).unwrap_or_default();
     let is_unrouted = translator.is_change(event);
     let row_hash = IdHash::of_row(translator, event);
+    let checksum = translator.dead_letter_checksum(event);
     let mut columns = table.table.relation.columns.iter().enumerate();
     let time_column = columns.find(|(_, column)| table.time_column.as_ref() == Some(&column.name));
     let mut visit = |output: RowOutput<'_>| {
@@ -180,6 +184,7 @@ fn visit_event<T>(
             time_type: time_column.map(|(_, column)| column.type_oid),
             output,
             is_unrouted,
+            checksum,
             change,
         })
     };
@@ -295,6 +300,8 @@ pub(super) async fn survey(
 ) -> Result<(RowSummary, Ledger), Failure> {
     let (mut survey, mut entries) = (RowSummary::default(), Vec::new());
     let mut values: Vec<(IdHash, u64)> = Vec::new();
+    let mut checksums: Vec<(Digest, u32)> = Vec::new();
+    let has_dead_letters = matches!(rows.config.poison, PoisonPolicy::DeadLetter(_));
     let now = unix_millis(clock::wall_time());
     let has_row_ids = has_row_ids(rows);
     for_all_rows(rows, |row| {
@@ -334,6 +341,7 @@ pub(super) async fn survey(
             shard.count *= 2;
             entries.retain(|entry: &RowEntry| shard.contains(entry.digest().id));
             values.retain(|(id, _)| shard.contains(*id));
+            checksums.retain(|(row, _)| shard.contains(row.id));
         }
         if shard.contains(row.digest.id) {
             let may_reuse_key = |change: &&ChangeRecord| {
@@ -341,11 +349,19 @@ pub(super) async fn survey(
             };
             let compared = row.change.as_ref().filter(may_reuse_key);
             values.extend(compared.map(|change| (row.digest.id, change.values)));
-            entries.push(RowEntry::new(row.digest, compared.is_some()));
+            let checksum = row.checksum.filter(|_| has_dead_letters);
+            checksums.extend(checksum.map(|checksum| (row.digest, checksum)));
+            entries.push(if row.is_unrouted {
+                RowEntry::unrouted(row.digest, compared.is_some())
+            } else {
+                RowEntry::routed(row.digest)
+            });
         }
     })
     .await?;
-    Ok((survey, Ledger::new(entries, *shard).with_values(values)))
+
+    let ledger = Ledger::new(entries, *shard).with_values(values);
+    Ok((survey, ledger.with_checksums(checksums)))
 }
 
 /// Returns whether a record can be traced to its row by the `id` header. Rows of two tables can have the

@@ -32,6 +32,8 @@ pub(crate) type AvroValues = HashMap<(String, i32, i64), [Option<String>; 2]>;
 pub(super) struct TracedRecord {
     pub(super) id: String,
     pub(super) digest: Digest,
+    /// See [`Evidence::row_checksum`].
+    pub(super) row_checksum: Option<u32>,
     pub(super) place: Place,
     /// Whether a delete of its key has followed, so that it proves no row that exists.
     pub(super) is_deleted: bool,
@@ -91,6 +93,7 @@ impl Trace {
             self.records.push(TracedRecord {
                 id: String::from_utf8_lossy(&evidence.id).into_owned(),
                 digest: evidence.digest,
+                row_checksum: evidence.row_checksum,
                 is_deleted: false,
                 place: Place {
                     topic: record.topic().to_owned(),

@@ -26,6 +26,8 @@ pub(crate) struct DeadLetter {
 pub(in crate::relay) const DEAD_LETTER_ID: &str = "__outboxd.error.event.id";
 /// The header that only the dead letter of an update or a delete has.
 pub(in crate::relay) const DEAD_LETTER_OPERATION: &str = "__outboxd.error.operation";
+/// The header that ties the dead letter of an unrouted table's insert or update to its row.
+pub(in crate::relay) const DEAD_LETTER_CHECKSUM: &str = "__outboxd.error.row.checksum";
 
 type OwnedHeader = (String, Option<Vec<u8>>);
 
@@ -80,8 +82,11 @@ impl DeadLetter {
         self.add_error_header("event.id", &error.event);
     }
 
-    /// Names the operation of a change that is sent without the router.
-    pub(crate) fn add_operation(&mut self, operation: Operation) {
+    /// Describes a change that is sent without the router.
+    pub(crate) fn add_change(&mut self, operation: Operation, row_checksum: Option<u32>) {
+        if let Some(checksum) = row_checksum {
+            self.add_error_header("row.checksum", &checksum.to_string());
+        }
         match operation {
             Operation::Insert => {}
             Operation::Update => self.add_error_header("operation", "update"),

@@ -102,7 +102,7 @@ pub(crate) fn build_dead_letter(
     if let Event::Row(change) = event
         && translator.is_change(event)
     {
-        dead_letter.add_operation(change.operation);
+        dead_letter.add_change(change.operation, translator.dead_letter_checksum(event));
     }
     Ok(dead_letter)
 }
