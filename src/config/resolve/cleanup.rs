@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::ConfigReader;
 use crate::config::options::names::MODE;
-use crate::model::Operations;
+use crate::model::TableSelection;
 use crate::router::MessageOptions;
 
 const KEY: &str = "outboxd.cleanup.after";
@@ -48,15 +48,26 @@ pub(super) fn check_message(reader: &mut ConfigReader<'_>, message: &MessageOpti
     }
 }
 
-/// Refuses cleanup for a connector without the router if consumers would receive its deletes.
-pub(super) fn check_deletes(reader: &mut ConfigReader<'_>, wanted: Operations) {
-    if wanted.deletes && reader.is_set(KEY) {
+/// Refuses cleanup for a connector without the router if consumers would receive its deletes, or if it
+/// could delete from a table that is no outbox.
+pub(super) fn check_unrouted(reader: &mut ConfigReader<'_>, tables: &TableSelection) {
+    if !reader.is_set(KEY) {
+        return;
+    }
+
+    let wanted = tables.expected_operations();
+    if wanted.deletes {
         let message =
             "without the event router, each deleted row would be sent as a delete or a tombstone";
         let skipped = if wanted.updates { "d,t" } else { "u,d,t" };
         let fix = format!(
             "remove this option or, if no consumer needs deletes, set skipped.operations={skipped}"
         );
+        reader.problem(KEY, message, fix);
+    } else if tables.possible_names().is_none_or(|names| names.len() > 1) {
+        let message = "without the event router, nothing shows which of several tables is an outbox, so \
+                       cleanup could delete the application's own data";
+        let fix = "remove this option, or give each outbox a connector that has only its name in table.include.list";
         reader.problem(KEY, message, fix);
     }
 }

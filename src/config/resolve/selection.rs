@@ -145,7 +145,7 @@ pub(super) fn add_unrouted(
         changes::ask_for_version(reader);
     }
     if !is_beside_router {
-        cleanup::check_deletes(reader, selection.expected_operations());
+        cleanup::check_unrouted(reader, &selection);
     }
     selection
 }

@@ -221,6 +221,19 @@ fn cleanup_is_refused_if_its_deletes_would_be_sent() {
 }
 
 #[test]
+fn cleanup_is_refused_unless_one_table_is_named() {
+    for tables in ["public.outbox,public.orders", "public.o.*"] {
+        let fixture = flat(&[
+            ("outboxd.cleanup.after", "2 days"),
+            (VERSION, "2.7"),
+            ("table.include.list", tables),
+        ]);
+        let refusal = assert_refused(&fixture, "outboxd.cleanup.after");
+        assert!(refusal.contains("application's own data"), "{refusal}");
+    }
+}
+
+#[test]
 fn table_beside_a_router_is_refused_alone_and_never_cleaned() {
     let tables_with = |skipped| {
         let fixture = ConfigFixture::minimal(&[

@@ -4,7 +4,8 @@ use postgres_protocol::escape::escape_identifier;
 
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{TypeOid, advice, sql};
+use crate::model::key_id::IdColumns;
+use crate::model::{Column, TypeOid, advice, sql};
 use crate::relay::event::translation;
 use crate::source::postgres::{Database, OutboxFacts, SourceError, StreamFacts, quoted};
 use crate::translate::layout::RecordLayout;
@@ -60,22 +61,16 @@ pub(crate) async fn check_cleanup(
         let names_connector = config.context_headers.is_some()
             || layout.is_some_and(|layout| layout.has_source_topic || layout.connector.is_some());
 
-        let mut columns = outbox.columns.iter().map(|column| &column.column);
-        let router = config.router.with_detected_columns(&outbox.relation());
-        let id_column = if config.source.tables.is_unrouted(table) {
-            outbox.facts.primary_key.first()
-        } else {
-            Some(&router.id_column)
-        };
-        let id = columns.find(|column| Some(&column.name) == id_column);
+        let id_columns = id_columns(config, outbox);
         let number_types = [
             TypeOid::INT2,
             TypeOid::INT4,
             TypeOid::INT8,
             TypeOid::NUMERIC,
         ];
-        let has_numeric_ids = id.is_some_and(|id| number_types.contains(&id.type_oid));
-        if has_numeric_ids && !names_connector {
+        let mut types = id_columns.iter().map(|column| column.type_oid);
+        let has_numeric_ids = types.all(|type_oid| number_types.contains(&type_oid));
+        if !id_columns.is_empty() && has_numeric_ids && !names_connector {
             findings.push(Finding::warning(
                 format!(
                     "outboxd.cleanup.after will not delete rows from {table}: the event ids are numbers and the records \
@@ -84,9 +79,12 @@ pub(crate) async fn check_cleanup(
                 advice("set extended.headers.enabled=true, or delete old rows with sql/cleanup.sql"),
             ));
         }
-        if let Some(id) = id
-            && !database.has_lookup_index(outbox, &id.name).await?
-        {
+        // Cleanup selects rows by all of these columns, so an index on any of them will do.
+        let mut has_index = false;
+        for column in &id_columns {
+            has_index |= database.has_lookup_index(outbox, &column.name).await?;
+        }
+        if let Some(id) = id_columns.first().filter(|_| !has_index) {
             // PostgreSQL cannot index a partitioned table concurrently.
             let (concurrently, caution) = if outbox.table.partitioned {
                 ("", "  -- blocks the application's writes until it ends")
@@ -135,6 +133,29 @@ pub(crate) async fn check_cleanup(
         }
     }
     Ok(findings)
+}
+
+/// Returns the columns by which cleanup finds a record's row.
+fn id_columns(config: &PostgresSettings, outbox: &OutboxFacts) -> Vec<Column> {
+    let relation = outbox.relation();
+    let index_of = |name: &String| {
+        relation
+            .columns
+            .iter()
+            .position(|column| column.name == *name)
+    };
+
+    let indexes = if config.source.tables.is_unrouted(&outbox.table.name) {
+        let primary_key = Vec::from_iter(outbox.facts.primary_key.iter().filter_map(index_of));
+        IdColumns::new(&relation, &primary_key).indexes
+    } else {
+        let router = config.router.with_detected_columns(&relation);
+        Vec::from_iter(index_of(&router.id_column))
+    };
+    let columns = indexes
+        .iter()
+        .filter_map(|index| relation.columns.get(*index));
+    columns.cloned().collect()
 }
 
 /// Returns `None` for a routed table, and for one that another check reports as unusable.

@@ -102,7 +102,7 @@ pub(super) fn is_proof(evidence: &Evidence<'_>) -> bool {
             .all(|byte| b"0123456789-.".contains(byte) || is_separator(byte))
     };
     !evidence.is_dead_letter
-        && evidence.operation() != Operation::Delete
+        && evidence.operation() == Operation::Insert
         && match evidence.origin {
             RecordOrigin::Own => true,
             // Other producers count from 1 too.
@@ -153,6 +153,7 @@ mod tests {
                 parts: [None, None],
                 change: None,
                 is_later_change: false,
+                row_checksum: None,
                 is_dead_letter,
                 origin,
             };

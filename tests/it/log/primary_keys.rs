@@ -92,6 +92,16 @@ impl Site {
         Vec::from_iter(changes).join(" ")
     }
 
+    /// Waits until the row with this note is deleted, and returns the notes of the others.
+    async fn wait_for_cleanup_of(&self, note: &str) -> String {
+        let sql = "SELECT string_agg(note, ' ') FROM outbox";
+        eventually("the delivered row is deleted", async || {
+            let notes = self.wal.database.query_text(sql).await;
+            Some(notes.unwrap_or_default()).filter(|notes| !notes.contains(note))
+        })
+        .await
+    }
+
     /// Returns the ID of a gap with this state and text.
     async fn wait_for_gap(&self, state: &str, text: &str) -> String {
         let find = |verdict: &Verdict| {
@@ -258,6 +268,50 @@ async fn dead_letter_of_an_update_hides_no_missing_insert() {
     assert_eq!(counts(&audit), json!([0, 0, 1, 0]), "{audit}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letter_accounts_only_for_the_row_with_its_values() {
+    let mut site = Site::new().await;
+    let setup = &mut site.relay.setup;
+    setup.set("outboxd.poison.policy", "dead-letter");
+    setup.set("outboxd.poison.topic", &format!("{}.dead", site.topic));
+    site.start().await;
+    site.deliver(
+        "INSERT INTO outbox VALUES ('a', 1, repeat('x', 60000)), ('a', 2, repeat('x', 60000));
+         DELETE FROM outbox WHERE id = 1",
+    )
+    .await;
+    site.stop().await;
+
+    // The day is part of the key, but not of the id.
+    site.lose(
+        "INSERT INTO outbox VALUES ('a', 1, 'lost', DEFAULT), ('a', 2, 'lost', '2026-01-02')",
+    )
+    .await;
+    let audit = site.ask("audit", &["--all"]);
+    assert_eq!(counts(&audit), json!([0, 0, 2, 0]), "{audit}");
+    assert_eq!(audit["dead_letters"], 1, "{audit}");
+    assert_eq!(site.ask("find", &["1,a"])["state"], "missing");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn delivered_update_permits_no_cleanup_of_an_unsent_row() {
+    let mut site = Site::new().await;
+    let unsent = "INSERT INTO outbox VALUES ('a', 1)";
+    site.wal.execute_as_application(unsent).await;
+    let grant = format!("GRANT DELETE ON outbox TO {}", site.wal.name());
+    site.wal.execute(&grant).await;
+
+    let setup = &mut site.relay.setup;
+    setup.set("snapshot.mode", "no_data");
+    setup.set("skipped.operations", "d,t");
+    setup.set("outboxd.cleanup.after", "1 second");
+    site.start().await;
+    site.deliver("UPDATE outbox SET note = 'updated'; INSERT INTO outbox VALUES ('a', 2, 'sent')")
+        .await;
+
+    assert_eq!(site.wait_for_cleanup_of("sent").await, "updated");
+}
+
 /// Deletes are not sent, so only the values show that a key has been used again.
 #[tokio::test(flavor = "multi_thread")]
 async fn reused_key_neither_closes_a_gap_nor_permits_cleanup() {
@@ -298,14 +352,5 @@ async fn reused_key_neither_closes_a_gap_nor_permits_cleanup() {
         .setup
         .run_subcommand(&["gaps", "close"], &close)
         .assert_exit(0, &[]);
-    let notes = eventually("the delivered row is deleted", async || {
-        let notes = site
-            .wal
-            .database
-            .query_text("SELECT string_agg(note, ' ') FROM outbox")
-            .await;
-        Some(notes.unwrap_or_default()).filter(|notes| !notes.contains("sent"))
-    })
-    .await;
-    assert_eq!(notes, "second");
+    assert_eq!(site.wait_for_cleanup_of("sent").await, "second");
 }
