@@ -140,8 +140,10 @@ async fn search_topics(
     record: SideRecord,
     findings: &mut Vec<Finding>,
 ) -> Option<(String, String)> {
-    let search = offsets::search_other_topics(settings, store.key(record).to_string());
-    search.await.unwrap_or_else(|error| {
+    let wanted = store.key(record).to_string();
+    let search = offsets::search_other_topics(settings, move |key| key == wanted.as_bytes());
+    let latest = search.await.map(|found| found.into_iter().next());
+    latest.unwrap_or_else(|error| {
         let finding = Finding::wait(
             format!("Cannot tell whether another offsets topic has a position of this connector: {error}."),
             advice("if the connector has run before, name the topic that it used in offset.storage.topic"),

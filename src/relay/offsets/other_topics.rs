@@ -20,17 +20,17 @@ const LISTING_INTERVAL: Duration = Duration::from_secs(2);
 /// The number of each partition's last records that show what a topic is for.
 const SAMPLE_RECORDS: i64 = 10;
 
-/// The topic in which a key was written last, and its value.
-type Found = Option<(String, String)>;
+/// The topics that have a wanted key, with the last such value of each. The latest comes first.
+type Found = Vec<(String, String)>;
 
-/// Searches the other topics that have "offset" in their name for a key that no transaction writes.
+/// Searches the other topics that have "offset" in their name for keys that no transaction writes.
 pub(in crate::relay) async fn search_other_topics(
     config: &Settings,
-    key: String,
+    is_wanted: impl Fn(&[u8]) -> bool + Clone + Send + Sync + 'static,
 ) -> Result<Found, BrokerError> {
     let client = config.offsets_client(config.offsets.position_topic());
     let Ok(store) = client.records() else {
-        return Ok(None);
+        return Ok(Found::new());
     };
 
     let is_candidate = |topic: &String| {
@@ -38,7 +38,7 @@ pub(in crate::relay) async fn search_other_topics(
             && !topic.starts_with("__")
             && topic != config.offsets.position_topic()
     };
-    let search = |topics| search_topics(store, topics, key.clone());
+    let search = |topics| search_topics(store, topics, is_wanted.clone());
     search_existing_topics(store, is_candidate, search).await
 }
 
@@ -73,32 +73,36 @@ async fn search_existing_topics<T, F: Future<Output = Result<T, BrokerError>>>(
 async fn search_topics(
     store: &dyn RecordStore,
     candidates: Vec<String>,
-    key: String,
+    is_wanted: impl Fn(&[u8]) -> bool + Send + Sync + 'static,
 ) -> Result<Found, BrokerError> {
     let topics = select_offsets_topics(store, candidates).await?;
     if topics.is_empty() {
-        return Ok(None);
+        return Ok(Found::new());
     }
 
     // A key stays in its former partition when partitions are added.
     let reader = store.open_uncommitted_reader(READ_TIMEOUT, None).await?;
+    let latest = BTreeMap::<String, Option<(Option<i64>, String)>>::new();
     let read = reader.read(
         spans(&topics, None),
-        (key, None),
-        |(key, latest), record| {
-            if let Some(value) = record
-                .value()
-                .filter(|_| record.key() == Some(key.as_bytes()))
-            {
+        (is_wanted, latest),
+        |(is_wanted, latest), record| {
+            let has_key = record.key().is_some_and(&*is_wanted);
+            if let Some(value) = record.value().filter(|_| has_key) {
                 let value = String::from_utf8_lossy(value).into_owned();
-                let found = (record.timestamp(), record.topic().to_owned(), value);
-                *latest = latest.take().max(Some(found));
+                let known = latest.entry(record.topic().to_owned()).or_default();
+                *known = known.take().max(Some((record.timestamp(), value)));
             }
             ControlFlow::Continue(())
         },
     );
     let ((_, latest), _) = read.await?;
-    Ok(latest.map(|(_, topic, value)| (topic, value)))
+
+    let latest = latest.into_iter();
+    let mut found = Vec::from_iter(latest.filter_map(|(topic, last)| Some((last?, topic))));
+    found.sort_unstable();
+    let found = found.into_iter().rev();
+    Ok(found.map(|((_, value), topic)| (topic, value)).collect())
 }
 
 /// Returns the candidates that can be read, and may contain offsets.

@@ -30,8 +30,10 @@ struct FormerSlot {
 
 pub(crate) struct FormerSlots {
     recorded: Vec<FormerSlot>,
-    /// The other slots that have neither a reader nor a record, if the connector has no store.
+    /// The other slots that have neither a reader nor a record.
     unrecorded: Vec<SlotName>,
+    has_store: bool,
+    has_named_topic: bool,
     /// The finding that the slots without a reader could not be listed, if that is so.
     pub(super) unknown: Vec<Finding>,
 }
@@ -117,9 +119,7 @@ impl FormerSlots {
         let idle = database.idle_slots().await;
         let idle = idle.or_unknown("for slots without a reader", &mut unknown)?;
 
-        // Without a store, the connector leaves no record, so any of these slots may be its own.
         let mut unrecorded = idle.clone().unwrap_or_default();
-        unrecorded.retain(|_| !store.can_store());
         for known in records
             .iter()
             .map(|record| &record.name)
@@ -166,6 +166,8 @@ impl FormerSlots {
         Ok(Self {
             recorded: slots,
             unrecorded,
+            has_store: store.can_store(),
+            has_named_topic: store.has_named_topic(),
             unknown,
         })
     }
@@ -203,7 +205,11 @@ impl FormerSlots {
         let relevant = self.recorded.iter().filter(|slot| slot.is_relevant(stream));
         let mut findings = Vec::from_iter(relevant.filter_map(check));
 
-        let unrecorded = self.unrecorded.iter();
+        // Any of these may be the connector's own if it leaves no record, or if the record can be in a
+        // topic that a start with a new slot and a new publication does not wait for.
+        let is_new = stream.slot.is_none() && stream.publication.is_none();
+        let may_be_own = !self.has_store || is_new && self.has_named_topic;
+        let unrecorded = self.unrecorded.iter().filter(|_| may_be_own);
         findings.extend(unrecorded.map(|slot| idle_slot(slot, &format!("slot.name={slot}"))));
         findings.extend(self.unknown.iter().cloned());
         findings

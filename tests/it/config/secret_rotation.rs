@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::restricted_kafka::login_options;
+use crate::support::role::state_topic;
 use crate::support::secured_kafka::{Listener, PLAIN_MODULE, SCRAM_MODULE, certificates};
 use crate::support::services::{DedicatedKafka, Services, scratch_dir};
 use crate::support::{eventually, http, topic};
@@ -219,6 +220,51 @@ async fn working_producer_takes_a_new_password_and_trust_store_once_they_work() 
     );
     assert_eq!(outboxd.reconnects().await, 0);
     assert!(!outboxd.log().contains("S3cr3t"), "{}", outboxd.log());
+}
+
+/// A stream does not start until it has read its state.
+#[tokio::test(flavor = "multi_thread")]
+async fn state_in_the_offsets_topic_is_read_with_the_working_password() {
+    let kafka = DedicatedKafka::shared_secured();
+    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+    let user = database.name.as_str();
+    let credential = "SCRAM-SHA-512=[password=S3cr3t-1]";
+    kafka.run_tool(
+        "configs",
+        &["--alter", "--user", user, "--add-config", credential],
+    );
+    let role = format!(
+        "CREATE ROLE {user} LOGIN REPLICATION PASSWORD 'relay'; GRANT SELECT ON outbox TO {user};
+         CREATE PUBLICATION {user} FOR TABLE outbox"
+    );
+    database.execute(&role).await;
+
+    let secrets = CredentialsFile::new(user, "S3cr3t-1");
+    let password = secrets.placeholder("password");
+    let jaas = format!("{SCRAM_MODULE} username=\"{user}\" password=\"{password}\";");
+    let root = certificates().join("root.pem");
+    let mut setup = Setup::new(&database);
+    setup.set("database.user", user);
+    setup.set("database.password", "relay");
+    setup.set("offset.storage.topic", &state_topic(&database));
+    setup.set_kafka_address(&kafka.secured_address(Listener::SaslOverTls));
+    for (name, value) in [
+        ("security.protocol", "SASL_SSL"),
+        ("sasl.mechanism", "SCRAM-SHA-512"),
+        ("sasl.jaas.config", &jaas),
+        ("ssl.truststore.location", path_str(&root)),
+    ] {
+        setup.set(&format!("producer.override.{name}"), value);
+    }
+    let outboxd = setup.start().await;
+
+    secrets.rotate(user, "S3cr3t-2");
+    let disconnect = "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots
+                      WHERE database = current_database()";
+    database.execute(disconnect).await;
+    outboxd.wait_for_reconnects(1).await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

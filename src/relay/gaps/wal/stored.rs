@@ -263,10 +263,7 @@ impl Stored {
     pub(in crate::relay) fn inherit(&mut self, former: &Self) {
         self.record.clone_from(&former.record);
         let own = std::mem::replace(&mut self.gaps, former.gaps.clone());
-        own.open.iter().for_each(|gap| self.gaps.put(gap));
-        if let Some(period) = &own.unverified {
-            self.gaps.include(period);
-        }
+        own.all().for_each(|gap| self.gaps.include(gap));
     }
 
     /// Forgets the slot's position, because its reader is still moving it.

@@ -34,7 +34,7 @@ use crate::sink::TransactionSetupError;
 use crate::source::advisory::Advisory;
 use crate::source::postgres::{Comment, SlotSession, SourceError, StateComments, StreamFacts};
 use merge::merge;
-use topic::{Content, Search, StateTopic};
+use topic::{Content, OpenRecords, Search, StateTopic};
 
 /// The time for which a start waits for the topic if it can go on without it.
 const PROMPT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -67,6 +67,7 @@ struct Shared {
     /// Held during each use of the topic.
     turn: tokio::sync::Mutex<()>,
     content: Mutex<Option<Content>>,
+    records: OpenRecords,
     /// The error of the last read of the topic.
     failure: Mutex<Option<TransactionSetupError>>,
     /// Whether the last preflight has given up on the topic early.
@@ -100,6 +101,7 @@ impl WalStore {
             selected: Mutex::new((Place::Publication(config.source.publication.clone()), true)),
             turn: tokio::sync::Mutex::default(),
             content: Mutex::default(),
+            records: Mutex::default(),
             failure: Mutex::default(),
             was_hurried: AtomicBool::new(false),
             has_seen_new_database: AtomicBool::new(false),
@@ -293,6 +295,7 @@ impl WalStore {
             config: &self.0.config,
             server,
             content: &self.0.content,
+            records: &self.0.records,
         }
     }
 

@@ -398,6 +398,43 @@ async fn former_topic_is_found_among_those_of_other_teams() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn new_topic_and_slot_name_together_lose_no_waiting_event() {
+    let mut fixture = Fixture::with_topic(Services::shared()).await;
+    let name = fixture.database.name.clone();
+    let use_topic = |fixture: &mut Fixture, suffix: &str| {
+        let topic = format!("{name}-offsets-{suffix}");
+        fixture.setup.set("offset.storage.topic", &topic);
+    };
+    use_topic(&mut fixture, "old");
+    fixture.stop(fixture.setup.start().await).await;
+    fixture.write_and_delete("waiting").await;
+
+    use_topic(&mut fixture, "new");
+    fixture.setup.set("slot.name", &format!("{name}_new"));
+    let _outboxd = fixture.setup.start().await;
+    fixture.write_and_delete("later").await;
+    assert_eq!(
+        keys_until(&fixture.database, "later").await,
+        ["waiting", "later"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_slot_and_publication_together_name_the_idle_slot() {
+    let mut fixture = Fixture::with_topic(Services::shared()).await;
+    fixture.stop(fixture.setup.start().await).await;
+
+    let name = fixture.database.name.clone();
+    fixture.setup.set("slot.name", &format!("{name}_new"));
+    fixture.setup.set("publication.name", "new");
+    fixture
+        .setup
+        .set("offset.storage.topic", &format!("{name}-other"));
+    let check = fixture.setup.run_command("check", &["--json"]);
+    assert!(check.stdout.contains("slot_abandoned"), "{check}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn new_name_and_prefix_after_a_crash_hide_no_lost_slot() {
     let mut fixture = Fixture::with_topic(Services::shared()).await;
     fixture.lose_event(fixture.setup.start().await).await;

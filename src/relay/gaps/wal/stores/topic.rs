@@ -5,6 +5,7 @@
 //! was made from is the latest. After that, only its [`Decisions`] apply, so it cannot erase a gap.
 //! If a late write of a former reader replaces the state, the current reader notices that and repairs it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -114,6 +115,8 @@ pub(super) struct Content {
     is_own: bool,
     /// Whether the connector of a clone has the usual key, so that this one's includes its name.
     has_named_key: bool,
+    /// Whether the named key has no state yet, so that the clone's stands in.
+    is_inherited: bool,
     /// The slot's state.
     pub(super) text: String,
     /// The states of the database's other slots, if the whole topic has been read.
@@ -138,11 +141,23 @@ enum Subject {
     OtherDatabase,
 }
 
+/// The states that a whole topic has for this database.
+#[derive(Default)]
+struct FoundStates {
+    /// The slot's latest state, with the time of its checkpoint.
+    own: Option<(Option<i64>, String)>,
+    others: Vec<String>,
+}
+
+/// The records that have been used, by topic and key. Each keeps its login during a rotation.
+pub(super) type OpenRecords = Mutex<BTreeMap<(String, String), TopicRecord>>;
+
 /// The access to the records, and their last known content. Reads and writes must not overlap.
 pub(super) struct StateTopic<'t> {
     pub(super) config: &'t PostgresSettings,
     pub(super) server: &'t StateComments,
     pub(super) content: &'t Mutex<Option<Content>>,
+    pub(super) records: &'t OpenRecords,
 }
 
 impl StateTopic<'_> {
@@ -157,6 +172,7 @@ impl StateTopic<'_> {
             entry,
             mut text,
             has_named_key,
+            is_inherited,
             ..
         } = self.read_own(self.name()).await?;
 
@@ -176,24 +192,26 @@ impl StateTopic<'_> {
 
         // A search that has found nothing is not repeated.
         let mut others = known.others;
-        let is_missing = text.is_empty() && (others.is_none() || !known.text.is_empty());
+        let has_own = !text.is_empty() && !is_inherited;
+        let is_missing = !has_own && (others.is_none() || !known.text.is_empty());
         if search != Search::None && is_missing {
-            let (own, rest) = self.read_all_keys().await?;
-            others = Some(rest);
-            text = match own {
-                Some(own) => own,
-                None => self.read_former_topic().await?,
-            };
+            let mut found = self.read_all_keys(self.name()).await?;
+            if found.own.is_none() {
+                Box::pin(self.add_former_topics(&mut found)).await?;
+            }
+            others = Some(found.others);
+            text = found.own.map_or(text, |(_, own)| own);
         } else if search == Search::OtherSlots && others.is_none() {
             // Delivery does not depend on the other partitions.
-            let all = timeout(SEARCH_TIMEOUT, self.read_all_keys()).await;
-            others = all.ok().and_then(|all| all.ok()).map(|(_, rest)| rest);
+            let all = timeout(SEARCH_TIMEOUT, self.read_all_keys(self.name())).await;
+            others = all.ok().and_then(|all| all.ok()).map(|found| found.others);
         }
 
         *self.content.lock() = Some(Content {
             system: self.server.system.clone(),
             is_own: known.is_own && known.entry == entry,
             has_named_key,
+            is_inherited,
             entry,
             text,
             others,
@@ -271,10 +289,13 @@ impl StateTopic<'_> {
     }
 
     fn record(&self, topic: &str, kind: &str, is_named: bool) -> Result<TopicRecord> {
-        let record = TopicRecord::open(self.config, topic, &self.key(kind, is_named));
-        record.ok_or_else(|| {
+        let key = self.key(kind, is_named);
+        let record = TopicRecord::open(self.config, topic, &key).ok_or_else(|| {
             TransactionSetupError::Unsupported("the sink has no offsets topic".to_owned())
-        })
+        })?;
+
+        let id = (topic.to_owned(), key.to_string());
+        Ok(self.records.lock().entry(id).or_insert(record).clone())
     }
 
     /// Returns the state's record, and the text that applies.
@@ -293,10 +314,12 @@ impl StateTopic<'_> {
     async fn read_own(&self, topic: &str) -> Result<Content> {
         let (mut entry, mut text) = self.read(topic, false).await?;
         let has_named_key = self.is_from_clone(&entry);
+        let mut is_inherited = false;
         if has_named_key {
             let inherited = self.inherit(&text);
             (entry, text) = self.read(topic, true).await?;
-            if text.is_empty() {
+            is_inherited = text.is_empty();
+            if is_inherited {
                 text = inherited;
             }
         }
@@ -305,6 +328,7 @@ impl StateTopic<'_> {
             entry,
             text,
             has_named_key,
+            is_inherited,
             ..Content::default()
         })
     }
@@ -319,8 +343,8 @@ impl StateTopic<'_> {
 
     /// Returns this slot's state under any key and in any partition, and those of the other slots. A
     /// key moves when partitions are added, and changes with `topic.prefix` or an upgrade of the server.
-    async fn read_all_keys(&self) -> Result<(Option<String>, Vec<String>)> {
-        let values = offsets::all_values(self.config, self.name()).await;
+    async fn read_all_keys(&self, topic: &str) -> Result<FoundStates> {
+        let values = offsets::all_values(self.config, topic).await;
         let values = values.map_err(TransactionSetupError::Transient)?;
 
         let (mut own, mut inherited) = (None, None);
@@ -335,10 +359,8 @@ impl StateTopic<'_> {
             let text = entry.amended(values.get(amendment.as_bytes()).map(parse), &slot);
 
             let gaps = Stored::parse(Some(&text), &slot).gaps;
-            let time = gaps
-                .checkpoint
-                .as_ref()
-                .map(|checkpoint| checkpoint.mark.time);
+            let checkpoint = gaps.checkpoint.as_ref();
+            let time = checkpoint.and_then(|checkpoint| checkpoint.mark.time);
             let is_own_slot = slot == self.config.source.slot;
             match self.subject_of(&partition, &entry) {
                 Subject::ThisDatabase if is_own_slot => own = own.max(Some((time, text))),
@@ -351,7 +373,8 @@ impl StateTopic<'_> {
         }
 
         others.sort_unstable();
-        Ok((own.or(inherited).map(|(_, text)| text), others))
+        let own = own.or(inherited);
+        Ok(FoundStates { own, others })
     }
 
     /// Returns whether another connector has written this, on a physical copy of the server.
@@ -381,22 +404,34 @@ impl StateTopic<'_> {
         }
     }
 
-    /// Returns the state in a topic that the settings have named before, or an empty text.
-    async fn read_former_topic(&self) -> Result<String> {
-        let search = offsets::search_other_topics(self.config, self.key(STATE, false).to_string());
-        if let Some((topic, _)) = Box::pin(search).await? {
-            return Ok(self.read_own(&topic).await?.text);
+    /// Adds the states in the topics that the settings may have named before. The slot's name or the
+    /// prefix can have changed with the topic.
+    async fn add_former_topics(&self, found: &mut FoundStates) -> Result<()> {
+        let system = json!(self.server.system);
+        let database = json!(self.config.source.database);
+        let is_of_database = move |key: &[u8]| {
+            parse_state_key(key).is_some_and(|(_, partition)| {
+                partition.get("system") == Some(&system)
+                    && partition.get("database") == Some(&database)
+            })
+        };
+        for (topic, _) in offsets::search_other_topics(self.config, is_of_database).await? {
+            let former = self.read_all_keys(&topic).await?;
+            found.own = found.own.take().max(former.own);
+            found.others.extend(former.others);
         }
 
         let topic = match &self.config.worker_offsets {
-            OffsetStore::Topic(topic) if topic != self.name() => topic,
-            _ => return Ok(String::new()),
+            OffsetStore::Topic(topic) if found.own.is_none() && topic != self.name() => topic,
+            _ => return Ok(()),
         };
         match self.read_own(topic).await {
-            Err(error @ TransactionSetupError::Transient(_)) => Err(error),
+            Ok(content) => found.own = Some((None, content.text)),
+            Err(error @ TransactionSetupError::Transient(_)) => return Err(error),
             // A connector that may not read the topic cannot have used it.
-            result => Ok(result.unwrap_or_default().text),
+            Err(_) => {}
         }
+        Ok(())
     }
 }
 
