@@ -27,6 +27,8 @@ pub(super) struct StrandedWatch {
     pub(super) next_run: Instant,
     /// The number of rows that have been marked since the last search.
     pub(super) new_rows: u64,
+    /// The server's count of inserted rows at the last search. It also has the rows that nothing marks.
+    inserted: Option<u64>,
     /// The stranded rows that the newest page had.
     newest: StrandedRows,
     older_page: Option<RowId>,
@@ -42,6 +44,7 @@ impl StrandedWatch {
             rows: StrandedRows::unknown(),
             next_run: now,
             new_rows: 0,
+            inserted: None,
             newest: StrandedRows::default(),
             older_page: None,
             // The first search also covers the rows that arrived shortly before the start.
@@ -93,8 +96,12 @@ impl StrandedWatch {
             return Ok(rows);
         }
 
-        let scale = (1 + new_rows / ROWS_PER_SCALE).min(StrandedScan::MAX_SCALE.into()) as u32;
-        let newest = session.find_stranded_rows(table, None, scale).await?;
+        let newest = session.find_stranded_rows(table, None, to_scale(new_rows));
+        let newest = newest.await?;
+        let earlier = std::mem::replace(&mut self.inserted, newest.inserted);
+        let counts = earlier.zip(newest.inserted);
+        let new_rows = new_rows.max(counts.map_or(0, |(earlier, now)| now.saturating_sub(earlier)));
+
         let mut rows = newest.rows;
         let mut known = std::mem::replace(&mut self.newest, rows.clone());
         known.raise_to(&rows);
@@ -109,7 +116,10 @@ impl StrandedWatch {
             self.older_page = None;
             self.watched_scale = Some(StrandedScan::MAX_SCALE);
         }
-        let Some(scale) = self.watched_scale.or((new_rows > 0).then_some(scale)) else {
+        let Some(scale) = self
+            .watched_scale
+            .or((new_rows > 0).then(|| to_scale(new_rows)))
+        else {
             return Ok(rows);
         };
 
@@ -124,4 +134,9 @@ impl StrandedWatch {
         rows.raise_to(&older.rows);
         Ok(rows)
     }
+}
+
+/// Returns the size of a page for this many new rows.
+fn to_scale(new_rows: u64) -> u32 {
+    (1 + new_rows / ROWS_PER_SCALE).min(StrandedScan::MAX_SCALE.into()) as u32
 }

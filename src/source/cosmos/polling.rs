@@ -281,7 +281,10 @@ impl PollSession for Session {
         _: u32,
     ) -> Result<StrandedPage> {
         let rows = self.database.stranded_events().await;
-        Ok(StrandedPage { rows, next: None })
+        Ok(StrandedPage {
+            rows,
+            ..StrandedPage::default()
+        })
     }
 
     async fn dead_rows(

@@ -144,6 +144,8 @@ pub struct StrandedPage {
     pub(crate) rows: StrandedRows,
     /// The position of the next page, in the source's own terms, unless this is the last.
     pub(crate) next: Option<RowId>,
+    /// With the first page, the number of rows that the table has ever received, if the server counts them.
+    pub(crate) inserted: Option<u64>,
 }
 
 /// A command's pass over a table.

@@ -101,6 +101,10 @@ impl Database {
         for row in page.iter().filter(|row| row.text(first) == Some("1")) {
             rows.add(row.text(first + 1), 1);
         }
-        Ok(StrandedPage { rows, next })
+        Ok(StrandedPage {
+            rows,
+            next,
+            inserted: None,
+        })
     }
 }

@@ -5,15 +5,11 @@ use postgres_protocol::escape::escape_literal;
 use super::dialect::array_literal;
 use crate::model::TableSelection;
 use crate::source::poll::TableMapping;
+use crate::source::postgres::session::inspect::names_checksum_sql;
 use crate::source::postgres::{Database, SourceError};
 
 const OPERATION: &str = "checking the outbox tables for schema changes";
 
-/// A checksum of the OIDs and names of all tables.
-const NAMES_CHECKSUM: &str =
-    "SELECT sum(pg_catalog.hashtextextended(c.oid || ':' || n.nspname || '.' || c.relname, 0))
-    FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-    WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't'";
 /// The version of the database's default settings, which include its time zone.
 const DATABASE_SETTINGS: &str = "SELECT d.oid, s.xmin FROM pg_catalog.pg_db_role_setting s
     JOIN pg_catalog.pg_database d ON d.oid = s.setdatabase WHERE s.setrole = 0 AND d.datname = current_database()";
@@ -43,14 +39,17 @@ pub(in crate::source::postgres) struct MatchedTables {
 
 impl MatchedTables {
     /// Returns a value that changes with the set of matching tables and with their definitions.
-    /// While no table is created, dropped or renamed, this takes one statement. While nothing is
+    /// While no such table is created, dropped or renamed, this takes one statement. While nothing is
     /// committed, that reads no catalog.
     pub(in crate::source::postgres) async fn catalog_version(
         &mut self,
         database: &Database,
         selection: &TableSelection,
     ) -> Result<String, SourceError> {
-        let [snapshot, names_checksum, mut definitions] = self.query_checksums(database).await?;
+        let names = selection.possible_names().map(array_literal);
+        let names_query = names_checksum_sql(names.as_deref());
+        let [snapshot, names_checksum, mut definitions] =
+            self.query_checksums(database, &names_query).await?;
         if self.snapshot.is_some() && snapshot == self.snapshot {
             return Ok(self.version());
         }
@@ -65,7 +64,7 @@ impl MatchedTables {
                 names: tables.iter().map(|table| table.quoted()).collect(),
                 ..Self::default()
             };
-            [_, _, definitions] = self.query_checksums(database).await?;
+            [_, _, definitions] = self.query_checksums(database, &names_query).await?;
         }
 
         self.definitions = definitions;
@@ -77,10 +76,11 @@ impl MatchedTables {
         self.definitions.clone().unwrap_or_default() + &self.names
     }
 
-    /// Returns the snapshot and, if it is new, the checksums of all names and of the definitions.
+    /// Returns the snapshot and, if it is new, the checksums of the names and of the definitions.
     async fn query_checksums(
         &self,
         database: &Database,
+        names_query: &str,
     ) -> Result<[Option<String>; 3], SourceError> {
         let versions = CATALOGS.map(|(catalog, column)| {
             format!(
@@ -89,7 +89,7 @@ impl MatchedTables {
         });
         let sql = format!(
             "WITH matched (ids) AS (SELECT {}::oid[])
-             SELECT snapshot, CASE WHEN is_new THEN ({NAMES_CHECKSUM}) END,
+             SELECT snapshot, CASE WHEN is_new THEN ({names_query}) END,
                  CASE WHEN is_new THEN (SELECT sum(pg_catalog.hashtextextended(id || ':' || version, 0))
                      FROM ({} UNION ALL {DATABASE_SETTINGS}) AS versions (id, version)) END
              FROM (SELECT s::text, s::text <> {} FROM pg_catalog.pg_current_snapshot() s) AS latest (snapshot, is_new)",

@@ -13,10 +13,11 @@ const OPERATION: &str = "counting stranded rows in the outbox table";
 /// The number of blocks in the smallest page, which partitions share.
 const PAGE_BLOCKS: i64 = 128;
 
-/// Returns the blocks of the table or its largest partition, those of the newest partition, and the
-/// number of partitions. Empty partitions are left out.
+/// Returns the blocks of the table or its largest partition, those of the newest partition, the
+/// number of partitions, and their inserted rows. Empty partitions are left out.
 const SIZE_QUERY: &str = "SELECT coalesce(max(size), 0) / pg_catalog.current_setting('block_size')::bigint,
-        coalesce((array_agg(size ORDER BY id DESC))[1], 0) / pg_catalog.current_setting('block_size')::bigint, count(*)
+        coalesce((array_agg(size ORDER BY id DESC))[1], 0) / pg_catalog.current_setting('block_size')::bigint, count(*),
+        sum(pg_catalog.pg_stat_get_tuples_inserted(id))::bigint
     FROM (SELECT $1::oid UNION SELECT relid::oid FROM pg_catalog.pg_partition_tree($1::oid)) AS tree (id),
          pg_catalog.pg_relation_size(id) AS size
     WHERE size > 0";
@@ -59,6 +60,7 @@ impl TableMapping {
         let numbers: Vec<i64> = position.map_or(Vec::new(), |it| {
             it.values().flat_map(|it| it.parse()).collect()
         });
+        let mut inserted = None;
         let [end, first_end, size, step] = match numbers[..] {
             [end, first_end, size, step] => [end, first_end, size, step],
             _ => {
@@ -67,6 +69,7 @@ impl TableMapping {
                     .await?;
                 let [size, newest, partitions] =
                     [0_usize, 1, 2].map(|index| row.get::<_, i64>(index));
+                inserted = row.get::<_, Option<i64>>(3).map(i64::unsigned_abs);
                 let step = (PAGE_BLOCKS / partitions.max(1)).max(1);
                 let end = newest.max(step).min(size);
                 [end, end, size, step]
@@ -103,6 +106,10 @@ impl TableMapping {
             let values = [end, first_end, size, step].map(|number| number.to_string());
             RowId::from_values(values.iter().map(String::as_str))
         });
-        Ok(StrandedPage { rows, next })
+        Ok(StrandedPage {
+            rows,
+            next,
+            inserted,
+        })
     }
 }

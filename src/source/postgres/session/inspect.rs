@@ -21,6 +21,7 @@ mod table;
 pub use pending::Pending;
 pub use publication::{PublicationFacts, PublishedTable, slot_mark};
 pub(crate) use recheck::LastInspection;
+pub(in crate::source::postgres) use recheck::names_checksum_sql;
 pub use role::RoleFacts;
 pub use server::ServerFacts;
 pub(super) use slot::is_relay;

@@ -105,6 +105,10 @@ impl Database {
         for row in results.into_iter().flatten().map(row_to_text) {
             rows.add(row.get(1).and_then(Option::as_deref), number(&row, 0));
         }
-        Ok(StrandedPage { rows, next })
+        Ok(StrandedPage {
+            rows,
+            next,
+            inserted: None,
+        })
     }
 }

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{MappedTable, Shape, sent};
+use crate::support::database::execute;
 use crate::support::eventually;
 use crate::support::outboxd::Outboxd;
 
@@ -74,27 +75,38 @@ fn add_history(blocks: u32) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_rows_are_searched_only_as_new_ones_are_delivered() {
+async fn old_rows_are_searched_only_as_new_ones_arrive() {
     let table = MappedTable::create(Shape::Uuid, &[]).await;
     let database = &table.database;
-    let strand = async |state: &str| {
-        let sql =
-            format!("INSERT INTO outbox (payload, status) VALUES (repeat('x', 500), '{state}')");
-        database.execute(&sql).await;
+    // A session reports its statistics when it ends.
+    let insert = async |payload: &str, state: &str| {
+        let sql = format!(
+            "INSERT INTO outbox (payload, status) VALUES ('{payload}' || repeat('x', 500), '{state}')"
+        );
+        execute(&database.open_session().await, &sql).await;
     };
-    strand("old").await;
+    insert("first", "old").await;
     // The first search covers 17 pages of 128 blocks.
-    database.execute(&add_history(2200)).await;
+    execute(&database.open_session().await, &add_history(2200)).await;
+    insert("1", "SENT").await;
+    insert("2", "SENT").await;
+    let counted = "SELECT max(1)::text FROM pg_stat_user_tables WHERE n_tup_ins = 2203";
+    eventually("the rows are counted", async || {
+        database.query_text(counted).await
+    })
+    .await;
     let outboxd = table.setup.spawn();
 
     for count in 1..=2 {
-        strand("new").await;
+        let strand = format!("UPDATE outbox SET status = 'new' WHERE payload LIKE '{count}x%'");
+        database.execute(&strand).await;
         wait_for_state(&outboxd, "new", count.into()).await;
     }
     let old = r#"outboxd_stranded_rows_by_state,table="public.outbox",state="old""#;
     assert_eq!(outboxd.metric(old).await, None);
 
-    table.insert("a1").await;
+    // Nothing marks this row, which could as well be in an older page.
+    insert("last", "new").await;
     wait_for_state(&outboxd, "old", 1.0).await;
 }
 

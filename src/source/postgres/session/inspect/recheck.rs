@@ -22,11 +22,11 @@ use crate::source::postgres::{Database, SourceError, SourceOptions, TableKind};
 
 const OPERATION: &str = "checking the catalog for changes";
 
-/// The checksum of the tables that have one of the names in `$3`. The table lists ignore case and
+/// The checksum of the tables that have one of these names. The table lists ignore case and
 /// the index does not, so this follows the spellings that exist, one letter at a time.
 const LISTED_NAMES: &str = r#"
 WITH RECURSIVE spellings (prefix, rest) AS (
-    SELECT DISTINCT ''::text COLLATE "C", name COLLATE "C" FROM pg_catalog.unnest($3::text[]) AS name
+    SELECT DISTINCT ''::text COLLATE "C", name COLLATE "C" FROM pg_catalog.unnest({names}::text[]) AS name
   UNION ALL
     SELECT prefix || letter, substr(rest, 2)
     FROM spellings, left(rest, 1) AS initial,
@@ -45,6 +45,15 @@ SELECT sum(pg_catalog.hashnameextended(relname, oid::bigint << 32 | relnamespace
        + (SELECT sum(pg_catalog.hashnameextended(nspname, oid::bigint))
           FROM pg_catalog.pg_namespace WHERE NOT pg_catalog.starts_with(nspname, 'pg_'))
 FROM pg_catalog.pg_class WHERE relkind IN ('r', 'p') AND relpersistence <> 't'";
+
+/// Returns the query for a checksum of the tables that can be listed. `names` is an SQL expression for
+/// their [possible names](crate::model::TableSelection::possible_names), unless those take a pattern.
+pub(in crate::source::postgres) fn names_checksum_sql(names: Option<&str>) -> String {
+    names.map_or_else(
+        || ALL_NAMES.to_owned(),
+        |names| LISTED_NAMES.replace("{names}", names),
+    )
+}
 
 /// Selects these tables with their partitions, children and ancestors.
 const FAMILY: &str = "
@@ -184,12 +193,8 @@ async fn checksums(
     tables: &str,
 ) -> Result<String, SourceError> {
     let names = options.tables.possible_names().map(array_text);
-    let names_query = if names.is_some() {
-        LISTED_NAMES
-    } else {
-        ALL_NAMES
-    };
-    let sql = CHECKSUMS.replace("{names}", names_query);
+    let names_query = names_checksum_sql(names.as_ref().map(|_| "$3"));
+    let sql = CHECKSUMS.replace("{names}", &names_query);
 
     let publication = options.publication.as_str();
     let values = [Some(publication), Some(tables), names.as_deref()];
