@@ -65,6 +65,11 @@ impl SlotName {
         self.derive("converting")
     }
 
+    /// Returns the name of the publication that marks this slot's wait for a table.
+    pub(crate) fn wait_marker(&self) -> PublicationName {
+        PublicationName(self.derive("awaiting").0)
+    }
+
     /// Returns a new name for a temporary copy of a slot.
     pub(crate) fn for_trial() -> Self {
         Self(format!("outboxd_trial_{}", uuid::Uuid::new_v4().simple()))

@@ -16,6 +16,7 @@
 //!   brokers at another address.
 //! - `first_start` creates the publication and the slot. Until the slot exists, `holding_slot` keeps
 //!   the position, while `table_wait` waits for an outbox and `snapshot` sends its rows.
+//! - `claim_watch` ends a snapshot that another instance may have taken over.
 //! - `recovery_slot` holds a new position if the slot is lost, and `failover` protects copied slots.
 //! - `former_slots` and `former_publication` handle a changed `slot.name` or `publication.name`.
 //! - `unread_slot` recognises a slot that another tool has created for the connector.
@@ -40,6 +41,7 @@
 
 mod adopt;
 mod backfill;
+mod claim_watch;
 mod cluster;
 mod conversion;
 mod coverage;

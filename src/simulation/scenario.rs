@@ -277,14 +277,7 @@ impl Scenario {
         use Fault::*;
         let exceptions = [DelayedRequest, Freeze, LostPosition, LostSlot, NewTableList];
         let has_had = |fault| self.world.has_had(fault);
-
-        // Nothing fences a replica that loses its session while its snapshot waits for a topic.
-        let options = &self.world.options;
-        let may_resume_snapshot = options.has_snapshot
-            && has_had(MissingTopic)
-            && (has_had(Disconnect) || has_had(Failover));
-
-        !options.has_router && !may_resume_snapshot && !exceptions.into_iter().any(has_had)
+        !self.world.options.has_router && !exceptions.into_iter().any(has_had)
     }
 
     /// Ends the faults of requests, and requires that everything is delivered, that the replicas

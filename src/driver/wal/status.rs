@@ -106,8 +106,9 @@ async fn fetch_status(
 
     let mut is_claimed = false;
     if !status.exists {
-        let claim = database.is_slot_claimed(&source.slot).await;
-        is_claimed = claim.or_unknown("for a running snapshot", &mut unchecked)? == Some(true);
+        let claimant = database.slot_claimant(&source.slot).await;
+        let claimant = claimant.or_unknown("for a running snapshot", &mut unchecked)?;
+        is_claimed = claimant.flatten().is_some();
     }
     status.add_first_start(&facts, &first_start, is_claimed, config);
 

@@ -13,7 +13,7 @@ use super::holding_slot::HoldingSlot;
 use super::partition_topics::check_partition_topics;
 use super::table_wait::TableWait;
 use crate::config::PostgresSettings;
-use crate::model::{Cause, Lsn, MAX_LISTED_NAMES, Problem, UnsentReason, quantity};
+use crate::model::{Cause, Lsn, MAX_LISTED_NAMES, Problem, UnsentReason, Xid, quantity};
 use crate::ops;
 use crate::relay::error::Failure;
 use crate::relay::gaps::wal::Gaps;
@@ -21,7 +21,7 @@ use crate::relay::stop::Stop;
 use crate::source::advisory::Advisory;
 use crate::source::postgres::{
     FirstStartFacts, OutboxFacts, PublicationAutocreate, SlotReader, SlotSession, SnapshotMode,
-    SourceError, SourceOptions, StreamFacts,
+    SourceError, SourceOptions, StreamFacts, ignore_deferrable_error,
 };
 use crate::source::report_during;
 
@@ -49,6 +49,8 @@ pub(crate) struct PendingSnapshot {
     pub(crate) total: u64,
     /// The position that an earlier attempt has secured.
     pub(crate) held: Option<Lsn>,
+    /// The oldest transaction of a wait without a position, if there was one.
+    pub(crate) awaited_since: Option<Xid>,
     /// The session that has claimed the slot, which prevents other instances from sending the rows.
     session: Box<dyn SlotSession>,
 }
@@ -163,17 +165,21 @@ impl<'c> FirstStart<'c> {
         let (count, total) =
             counted.unwrap_or_else(|| (Some("an unknown number of rows".to_owned()), 0));
 
-        let skips_rows = source.snapshot == SnapshotMode::NoData && !self.table_wait.needs_snapshot;
+        // Rows that were written during a wait without a position are newer than the connector.
+        let awaited_since = session.read_wait_marker(source).await?;
+        let skips_rows = source.snapshot == SnapshotMode::NoData && awaited_since.is_none();
         for outbox in stream.tables.iter().filter(|_| !skips_rows) {
             if let Some(refusal) = check_partition_topics(outbox, stream, config) {
                 return Err(Failure::Unusable(refusal.to_string()));
             }
         }
 
-        let held = self.prepare(&*session, stream, facts, None).await?;
-        if self.table_wait.needs_snapshot && stream.publication.is_none() {
+        // An earlier attempt has secured the position, but stored nothing.
+        let is_unrecorded = facts.holding_slot.is_some() && !self.holding_slot.has_note();
+        if awaited_since.is_some() && is_unrecorded {
             self.gaps.on_late_publication(&*session).await?;
         }
+        let held = self.prepare(&*session, stream, facts, None).await?;
 
         if let Some(held) = held
             && self
@@ -198,8 +204,19 @@ impl<'c> FirstStart<'c> {
             count: count.unwrap_or_else(|| "0 rows".to_owned()),
             total,
             held,
+            awaited_since,
             session,
         }))
+    }
+
+    /// Removes the traces of a first start, once gap detection has taken over the configured slot.
+    pub(super) async fn finish(&mut self, session: &dyn SlotSession) -> Result<(), SourceError> {
+        let source = &self.config.source;
+        // Every start tries this, so a failure only postpones it.
+        if matches!(session.read_wait_marker(source).await, Ok(Some(_))) {
+            ignore_deferrable_error(session.drop_wait_marker(source).await)?;
+        }
+        self.holding_slot.forget(session).await
     }
 
     /// Prepares the publication, and returns the position that is already held, if there is one.
@@ -269,7 +286,12 @@ impl<'c> FirstStart<'c> {
         pending: PendingSnapshot,
     ) -> Result<(Lsn, Box<dyn SlotReader>), Failure> {
         // The first snapshot is gone, so the rows that were written since are also in the stream.
-        let PendingSnapshot { held, session, .. } = pending;
+        let PendingSnapshot {
+            held,
+            session,
+            awaited_since,
+            ..
+        } = pending;
         if let Some(held) = held {
             self.holding_slot.end_loss(&*session).await?;
             return Ok((held, session.begin_reading(None).await?));
@@ -289,6 +311,9 @@ impl<'c> FirstStart<'c> {
         let writer = self.gaps.servers().connect(source, Some(&server)).await?;
         let name = &self.holding_slot.name;
         apply_failover(&*writer, source, name).await?;
+        if awaited_since.is_some() {
+            self.gaps.on_late_publication(&*writer).await?;
+        }
         self.holding_slot.end_loss(&*writer).await?;
         self.holding_slot.on_held(&*writer, note, true).await?;
         Ok(snapshot)

@@ -57,6 +57,11 @@ impl<'c> HoldingSlot<'c> {
         (self.note.is_some() || self.is_provisional) && !self.has_successor
     }
 
+    /// Returns whether a first start is on record.
+    pub(super) fn has_note(&self) -> bool {
+        self.note.is_some()
+    }
+
     /// Returns whether the connector has had an outbox since the held position.
     pub(super) fn has_had_outbox(&self) -> bool {
         self.note.as_ref().is_some_and(|note| note.has_outbox)

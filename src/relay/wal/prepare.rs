@@ -347,7 +347,7 @@ impl WalPreflight<'_, '_> {
     ) -> Result<(), SourceError> {
         let start = Occasion::Start { is_takeover };
         self.gaps.check(database, start).await?;
-        self.first_start.holding_slot.forget(database).await
+        self.first_start.finish(database).await
     }
 }
 

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use super::claim_watch::wait_for_lost_claim;
 use super::first_start::{FirstStart, PendingSnapshot};
 use super::prepare::PreparedStream;
 use crate::clock;
 use crate::config::{DeliveryOptions, PoisonPolicy};
-use crate::model::{Begin, ErrorClass, Lsn, Predicate, UnsentReason, quantity};
+use crate::model::{Begin, ErrorClass, Lsn, Predicate, UnsentReason, Xid, quantity};
 use crate::ops;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::{EventLocation, Failure};
@@ -14,7 +15,8 @@ use crate::relay::event::EventSender;
 use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
 use crate::relay::stop::Stop;
 use crate::source::postgres::{
-    OutboxFacts, RowSelection, SlotReader, SlotServer, SourceOptions, StreamFacts,
+    OutboxFacts, RowCondition, RowSelection, SlotReader, SlotServer, SlotSession, SourceOptions,
+    StreamFacts,
 };
 use crate::source::table::Table;
 use crate::translate::EventTranslator;
@@ -30,6 +32,8 @@ pub(crate) struct InitialSnapshot<'c> {
     pub(crate) source: &'c SourceOptions,
     /// The condition on the rows to send (`outboxd.snapshot.filter`).
     pub(crate) filter: Option<&'c Predicate>,
+    /// The oldest transaction whose rows are sent, if `snapshot.mode=no_data` leaves out the others.
+    pub(crate) since: Option<Xid>,
     pub(crate) prepared: &'c PreparedStream,
     pub(crate) poison: &'c PoisonPolicy,
     pub(crate) limits: DeliveryOptions,
@@ -84,7 +88,7 @@ impl InitialSnapshot<'_> {
 
         status.set_snapshot_running(true);
         let outcome = self
-            .send_rows(&*reader, lsn, delivery, translator, sent_rows)
+            .send_while_claimed(&*reader, lsn, delivery, translator, sent_rows)
             .await;
         status.set_snapshot_running(false);
         outcome?;
@@ -96,7 +100,7 @@ impl InitialSnapshot<'_> {
 
         // From this point on, the rows are never resent.
         let sent_rows = std::mem::take(sent_rows);
-        if self.filter.is_some() {
+        if self.filter.is_some() || self.since.is_some() {
             status.record_unsent(UnsentReason::NotInSnapshot, total.saturating_sub(sent_rows));
         }
 
@@ -123,9 +127,10 @@ impl InitialSnapshot<'_> {
         first_start: &mut FirstStart<'_>,
         rows: PendingSnapshot,
     ) -> Result<(Lsn, Box<dyn SlotReader>), Failure> {
-        let count = match self.filter {
-            Some(_) => format!("those of {} that match outboxd.snapshot.filter", rows.count),
-            None => rows.count.clone(),
+        let count = match (self.filter, self.since) {
+            (Some(_), _) => format!("those of {} that match outboxd.snapshot.filter", rows.count),
+            (None, Some(_)) => format!("those of {} that are newer than the connector", rows.count),
+            (None, None) => rows.count.clone(),
         };
         let is_resumed = rows.held.is_some();
 
@@ -150,12 +155,8 @@ impl InitialSnapshot<'_> {
 
     /// Inspects the outboxes again. A table can have been created while the snapshot waited for open
     /// transactions, and if the publication covers it, nothing else would send its first rows.
-    async fn inspect_outboxes(&self) -> Result<StreamFacts, Failure> {
+    async fn inspect_outboxes(&self, session: &dyn SlotSession) -> Result<StreamFacts, Failure> {
         let prepared = self.prepared;
-        let session = self
-            .servers
-            .connect(self.source, Some(&prepared.server))
-            .await?;
         let mut stream = session.stream_facts(self.source).await?;
 
         // A backfill sends the rows of a new outbox that is not published.
@@ -199,7 +200,9 @@ impl InitialSnapshot<'_> {
         table
     }
 
-    async fn send_rows(
+    /// Sends the rows, and watches the claim if a late row could undo a change. A late copy of an
+    /// insert is only a duplicate.
+    async fn send_while_claimed(
         &mut self,
         reader: &dyn SlotReader,
         position: Lsn,
@@ -207,7 +210,36 @@ impl InitialSnapshot<'_> {
         translator: &mut EventTranslator,
         sent_rows: &mut u64,
     ) -> Result<(), Failure> {
-        let stream = self.status.alive_during(self.inspect_outboxes()).await?;
+        let (source, status) = (self.source, self.status);
+        let connect = self.servers.connect(source, Some(&self.prepared.server));
+        let observer = status.alive_during(connect).await?;
+        let inspect = self.inspect_outboxes(&*observer);
+        let stream = status.alive_during(inspect).await?;
+
+        let send = self.send_rows(reader, &stream, position, delivery, translator, sent_rows);
+        let send = Box::pin(send);
+        if source.wanted_operations(&stream.tables).is_inserts_only() {
+            drop(observer);
+            return send.await;
+        }
+
+        let claimant = reader.session().slot_claimant(&source.slot).await?;
+        tokio::select! {
+            biased;
+            error = wait_for_lost_claim(&*observer, &source.slot, claimant) => Err(error),
+            outcome = send => outcome,
+        }
+    }
+
+    async fn send_rows(
+        &mut self,
+        reader: &dyn SlotReader,
+        stream: &StreamFacts,
+        position: Lsn,
+        delivery: &mut Delivery,
+        translator: &mut EventTranslator,
+        sent_rows: &mut u64,
+    ) -> Result<(), Failure> {
         let publication = stream.publication.as_ref();
         let session = reader.session();
         let outboxes = session.outboxes_with_data(&stream.tables).await?;
@@ -216,15 +248,17 @@ impl InitialSnapshot<'_> {
         let selections = outboxes.iter().map(|outbox| {
             let row_filter = publication.and_then(|publication| publication.row_filter(outbox));
             let snapshot_filter = self.filter.map(Into::into);
+            let recent = self.since.map(RowCondition::SinceTransaction);
+            let conditions = [row_filter, snapshot_filter, recent];
             RowSelection {
-                conditions: row_filter.into_iter().chain(snapshot_filter).collect(),
+                conditions: conditions.into_iter().flatten().collect(),
                 order_by: self.source.snapshot_order.clone(),
             }
         });
         let selections: Vec<RowSelection> = selections.collect();
         let tables: Vec<_> = outboxes
             .iter()
-            .map(|outbox| self.to_table(outbox, &stream))
+            .map(|outbox| self.to_table(outbox, stream))
             .collect();
 
         let can_show_source = translator.can_show_source();

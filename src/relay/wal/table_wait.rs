@@ -40,8 +40,7 @@ pub(super) struct TableWait<'c> {
     status: &'c ConnectorStatus,
     /// The holding slot's position when it was last seen without an outbox.
     held: Option<Boundary>,
-    /// Whether a table was awaited without a position. Its rows are then newer than the connector.
-    pub(super) needs_snapshot: bool,
+    has_begun: bool,
 }
 
 impl<'c> TableWait<'c> {
@@ -50,12 +49,12 @@ impl<'c> TableWait<'c> {
             config,
             status,
             held: None,
-            needs_snapshot: false,
+            has_begun: false,
         }
     }
 
     pub(super) fn has_begun(&self) -> bool {
-        self.held.is_some() || self.needs_snapshot
+        self.has_begun
     }
 
     /// Returns once the preflight has to run again, usually because an outbox exists. The session
@@ -67,6 +66,7 @@ impl<'c> TableWait<'c> {
         held: Lsn,
     ) -> Result<(), SourceError> {
         self.held = Some(self.read_boundary(database, held).await?);
+        self.has_begun = true;
         database.release_claim().await?;
 
         let mut advanced_at = clock::now();
@@ -100,17 +100,23 @@ impl<'c> TableWait<'c> {
         Ok(())
     }
 
-    /// Like [`Self::wait`], for a publication that can be created only with its tables.
+    /// Like [`Self::wait`], for a publication that can be created only with its tables. A marker
+    /// in the database tells whichever process finds the table that its rows are owed.
     pub(super) async fn wait_without_position(
         &mut self,
         database: &dyn SlotSession,
         first_start: &FirstStartFacts,
     ) -> Result<(), SourceError> {
-        self.needs_snapshot = true;
+        let source = &self.config.source;
+        if database.read_wait_marker(source).await?.is_none() {
+            let since = database.observe(source, &[]).await?.oldest_running;
+            database.create_wait_marker(source, since).await?;
+        }
+        self.has_begun = true;
         database.release_claim().await?;
 
         loop {
-            let facts = database.facts(&self.config.source).await?;
+            let facts = database.facts(source).await?;
             let awaited = AwaitedTable::find(&facts, first_start, self.config);
             let Some(awaited) = awaited.filter(|awaited| awaited.defers_publication) else {
                 break;

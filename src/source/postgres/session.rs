@@ -12,7 +12,7 @@
 //! Publications:
 //!
 //! - `publication` creates and changes them, and `ownership` does so as the connector's role.
-//! - `state` reads the comments that hold connectors' state.
+//! - `state` reads the comments that hold connectors' state, and `wait_marker` records a wait for a table.
 //! - `addition` adds tables at an exact point, and `publication_start` finds where one began.
 //!
 //! The catalog:
@@ -77,3 +77,4 @@ mod temporary_copy;
 mod tests;
 pub(super) mod time_zone;
 mod visibility;
+mod wait_marker;

@@ -253,6 +253,10 @@ slot_session! {
         fn release_claim() -> ();
         fn are_created_since(tables: &[RelationId], first: Xid) -> bool;
         fn are_unused(names: &[TableName]) -> bool;
+        fn slot_claimant(slot: &SlotName) -> Option<i32>;
+        fn read_wait_marker(options: &SourceOptions) -> Option<Xid>;
+        fn create_wait_marker(options: &SourceOptions, since: Xid) -> ();
+        fn drop_wait_marker(options: &SourceOptions) -> ();
 
         // The monitor
         fn limit_statements(limit: Duration) -> ();

@@ -376,6 +376,10 @@ impl Deployment {
         self.oracle.assert_delivered(&self.relay).await;
     }
 
+    pub async fn assert_delivered_or_in_gap(&mut self) {
+        self.oracle.assert_delivered_or_in_gap(&self.relay).await;
+    }
+
     pub async fn assert_delivered_without_page(&mut self) {
         self.oracle.assert_delivered_without_page(&self.relay).await;
     }

@@ -20,7 +20,7 @@ pub async fn table_comes_later(source: Box<dyn Source>) {
         return migrate_after_the_start(deployment).await;
     }
 
-    // outboxd publishes deletes only once the table exists, so the time before is unverified.
+    // outboxd publishes deletes only once the table exists, so a gap covers the time before.
     deployment.try_to_start(NO_OUTBOX).await;
     deployment.create_outbox(OUTBOX).await;
     deployment.write(OUTBOX, 1, Rows::Deleted).await;
@@ -28,9 +28,7 @@ pub async fn table_comes_later(source: Box<dyn Source>) {
     deployment.wait_for_last_event().await;
     deployment.write(OUTBOX, 1, Rows::Kept).await;
 
-    deployment.assert_not_falsely_green().await;
-    deployment.give_up(&[1]);
-    deployment.assert_delivered_without_page().await;
+    deployment.assert_delivered_or_in_gap().await;
 }
 
 pub async fn table_comes_later_without_snapshot(source: Box<dyn Source>) {

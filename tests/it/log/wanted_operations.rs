@@ -5,9 +5,10 @@ use serde_json::Value;
 
 use crate::guarantee::advice::fix_below;
 use crate::support::database::{TestDatabase, execute};
+use crate::support::missing_events::open_gaps;
 use crate::support::outboxd::Setup;
-use crate::support::services::{Services, postgres_version};
-use crate::support::topic;
+use crate::support::services::{DedicatedKafka, Services, postgres_version};
+use crate::support::{eventually, topic};
 
 const TABLE: &str = "CREATE TABLE events (id int PRIMARY KEY, body text)";
 const PARTITIONED: &str = "
@@ -18,7 +19,11 @@ const WRITES: &str =
 
 /// Returns a database in which the application has run `sql`, and a connector with Debezium's defaults.
 async fn prepare(sql: &str) -> (TestDatabase, Setup) {
-    let database = TestDatabase::empty(Services::shared()).await;
+    prepare_on(Services::shared(), sql).await
+}
+
+async fn prepare_on(services: Services, sql: &str) -> (TestDatabase, Setup) {
+    let database = TestDatabase::empty(services).await;
     database.create_application_role().await;
     run_as_application(&database, sql).await;
 
@@ -62,19 +67,78 @@ async fn awaited_table_is_published_alone_with_every_operation() {
 
     let mut outboxd = setup.spawn();
     outboxd.wait_for_cause("table_awaited").await;
-    run_as_application(
-        &database,
-        &format!("{TABLE}; INSERT INTO events VALUES (1)"),
-    )
-    .await;
-    assert_operations(&database, "events", "r");
+    run_as_application(&database, TABLE).await;
+    outboxd.wait_for_log("Streaming public.events").await;
+    assert!(open_gaps(&outboxd).await.is_empty());
 
-    let writes = "UPDATE events SET body = 'b'; DELETE FROM events; DELETE FROM keyless";
-    run_as_application(&database, writes).await;
-    assert_operations(&database, "events", "rud-");
-    let gaps = setup.run_subcommand(&["gaps", "list"], &[]);
-    gaps.assert_exit(0, &[]);
+    let writes = format!("{WRITES}; DELETE FROM keyless");
+    run_as_application(&database, &writes).await;
+    assert_operations(&database, "events", "cud-");
     assert_eq!(outboxd.stop().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_since_the_wait_began_are_owed_after_a_restart() {
+    let (database, mut setup) = prepare(&format!("{TABLE}; INSERT INTO events VALUES (1)")).await;
+    setup.set("publication.autocreate.mode", "all_tables");
+    setup.set("snapshot.mode", "no_data");
+    setup.set("table.include.list", "public.evnts");
+
+    let mut outboxd = setup.spawn();
+    outboxd.wait_for_cause("table_awaited").await;
+    outboxd.kill();
+    let writes = "INSERT INTO events VALUES (2), (3), (4); DELETE FROM events WHERE id = 4";
+    run_as_application(&database, writes).await;
+
+    setup.set("table.include.list", "public.events");
+    let port = database.services.pg_port;
+    let admin = format!("postgres://postgres:postgres@localhost:{port}");
+    let output = setup.run_command("setup", &["--apply", "--as", &admin]);
+    output.assert_exit(0, &[]);
+
+    let outboxd = setup.start().await;
+    outboxd.wait_for_cause("gap_open").await;
+    run_as_application(&database, "INSERT INTO events VALUES (5)").await;
+    assert_operations(&database, "events", "rrc");
+
+    let publications = "SELECT count(*)::text FROM pg_publication";
+    assert_eq!(database.query_text(publications).await.unwrap(), "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshot_that_waits_for_the_broker_ends_with_its_session() {
+    let kafka = DedicatedKafka::shared_without_topic_creation();
+    let services = Services::shared().with_kafka(&kafka);
+    let sql = format!("{TABLE}; INSERT INTO events VALUES (1)");
+    let (database, mut setup) = prepare_on(services, &sql).await;
+    setup.set("producer.override.topic.metadata.propagation.max.ms", "300");
+    let outboxd = setup.spawn();
+    outboxd.wait_for_cause("destination_unavailable").await;
+
+    // The test stands in for a replica that takes the claim over.
+    let key = format!("hashtextextended('outboxd slot={}', 0)", database.name);
+    let take_over = format!(
+        "SELECT pg_terminate_backend(pid) FROM pg_locks
+         WHERE locktype = 'advisory' AND (classid::bigint << 32) | objid::bigint = {key};
+         SELECT pg_advisory_lock({key})"
+    );
+    let rival = database.open_session().await;
+    execute(&rival, &take_over).await;
+    eventually("the snapshot ends", async || {
+        let overview = outboxd.overview().await.to_string();
+        overview
+            .contains("is creating replication slot")
+            .then_some(())
+    })
+    .await;
+
+    let name = format!("{}.public.events", database.name);
+    topic::create(&database.services.kafka, &name, 1).await;
+    run_as_application(&database, "UPDATE events SET body = 'new'").await;
+    drop(rival);
+    assert_operations(&database, "events", "ru");
+    let records = topic::read_all(&database.services.kafka, &name);
+    assert!(records[0].value_text().contains(r#""body":"new""#));
 }
 
 #[tokio::test(flavor = "multi_thread")]

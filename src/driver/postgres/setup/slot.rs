@@ -35,6 +35,10 @@ pub(super) async fn is_left_to_run(database: &Database, facts: &Facts, store: &W
     if !matches!(database.slot_facts(&holding_slot).await, Ok(None)) {
         return true;
     }
+    // The rows since a wait for the table are owed in any snapshot mode.
+    if !matches!(database.read_wait_marker(&config.source).await, Ok(None)) {
+        return true;
+    }
     let former_slots = FormerSlots::find_for_start(database, store, &facts.stream).await;
     if !former_slots.is_ok_and(|slots| !slots.has_predecessor(&facts.stream, &config.source)) {
         return true;

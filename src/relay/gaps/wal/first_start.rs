@@ -87,11 +87,17 @@ impl Gaps {
         Ok(())
     }
 
-    /// Like [`Self::check_corrected_names`], for outboxes that were awaited without a publication.
+    /// Like [`Self::check_corrected_names`], for outboxes that were awaited without a publication. A
+    /// position must be held by now, so that one without any row so far has missed nothing.
     pub(in crate::relay) async fn on_late_publication(
         &self,
         database: &dyn SlotSession,
     ) -> Result<(), SourceError> {
+        let tables = self.table_ids();
+        if database.unused_tables(&tables).await?.len() == tables.len() {
+            return Ok(());
+        }
+
         let now = database.observe(self.source(), &[]).await?;
         Self::add_unstreamed_period(&mut self.tracker_for_change(), now, "published");
         Ok(())

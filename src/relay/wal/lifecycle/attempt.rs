@@ -24,7 +24,9 @@ use crate::relay::wal::snapshot::InitialSnapshot;
 use crate::relay::wal::upstream::{FeedbackTimeouts, Upstream};
 use crate::relay::wal::wal_loop::{SchemaTracker, TransactionTracker, UpdatePolicy, WalLoop};
 use crate::sink::SinkDriver;
-use crate::source::postgres::{HeartbeatServer, Inbound, ReplicationStream, SystemIdentity};
+use crate::source::postgres::{
+    HeartbeatServer, Inbound, ReplicationStream, SnapshotMode, SystemIdentity,
+};
 use crate::translate::EventTranslator;
 
 impl WalRelay<'_> {
@@ -248,10 +250,12 @@ impl WalRelay<'_> {
 
         let limits = &self.config.delivery;
         let delivery = self.producer.open(limits, self.status).await?;
+        let skips_history = self.config.source.snapshot == SnapshotMode::NoData;
         let snapshot = InitialSnapshot {
             servers: self.gaps.servers(),
             source: &self.config.source,
             filter: self.config.capture.snapshot_filter.as_ref(),
+            since: rows.awaited_since.filter(|_| skips_history),
             prepared,
             poison: &self.config.poison,
             limits: self.config.delivery,
@@ -259,9 +263,16 @@ impl WalRelay<'_> {
             status: self.status,
             health: DeliveryHealth::new(self.status, Some(&self.schema_guard)),
         };
-        snapshot
+        let outcome = snapshot
             .send(&mut self.first_start, rows, delivery, &mut translator)
-            .await?;
+            .await;
+        if let Err(error) = outcome {
+            if error.class().is_transient() && error.preserves_producer() {
+                // Another instance may have the claim, so nothing more may arrive (rule R3).
+                self.producer.close().await;
+            }
+            return Err(error);
+        }
 
         self.gaps.on_slot_created();
         Ok(())

@@ -37,6 +37,8 @@ pub(super) struct Catalog {
     /// The publication's entry for each table, unless it has all tables.
     pub(super) entries: [Option<Published>; TABLE_COUNT],
     pub(super) comment: String,
+    /// The transaction that the marker of a wait for a table names.
+    pub(super) wait_marker: Option<u32>,
     addition: Option<OpenAddition>,
 }
 

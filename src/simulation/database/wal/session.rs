@@ -280,6 +280,23 @@ impl SlotSession for CatalogSession {
         self.query(|state| state.release_claim(&self.link)).await
     }
 
+    async fn slot_claimant(&self, _: &SlotName) -> Result<Option<i32>> {
+        self.query(|state| state.claimant()).await
+    }
+
+    async fn read_wait_marker(&self, _: &SourceOptions) -> Result<Option<Xid>> {
+        Ok(self.server.state.lock().catalog.wait_marker.map(Xid))
+    }
+
+    async fn create_wait_marker(&self, _: &SourceOptions, since: Xid) -> Result<()> {
+        self.query(|state| state.catalog.wait_marker = Some(since.0))
+            .await
+    }
+
+    async fn drop_wait_marker(&self, _: &SourceOptions) -> Result<()> {
+        self.query(|state| state.catalog.wait_marker = None).await
+    }
+
     async fn are_created_since(&self, tables: &[RelationId], first: Xid) -> Result<bool> {
         let check = self.query(|state| {
             let mut tables = tables.iter();

@@ -62,6 +62,8 @@ pub(super) struct State {
     pub(super) loss: SlotLoss,
     /// The session that has claimed the right to create the slot.
     claimant: Option<Arc<Link>>,
+    /// The number of claims that have been granted.
+    claims: i32,
     pub(super) confirmed: u64,
     /// The slot's earlier positions, to which a restart can move it back.
     pub(super) earlier_positions: Vec<u64>,
@@ -105,6 +107,7 @@ impl State {
             lost_position: None,
             loss: SlotLoss::default(),
             claimant: None,
+            claims: 0,
             confirmed: FIRST_LSN,
             earlier_positions: Vec::new(),
             holder: None,
@@ -274,7 +277,14 @@ impl State {
     pub(super) fn claim(&mut self, link: &Arc<Link>) -> bool {
         self.claimant
             .take_if(|claimant| claimant.server_end.is_cancelled());
+        self.claims += i32::from(self.claimant.is_none());
         Arc::ptr_eq(self.claimant.get_or_insert_with(|| Arc::clone(link)), link)
+    }
+
+    /// Returns a number that stands for the claimant's server process.
+    pub(super) fn claimant(&self) -> Option<i32> {
+        let claimant = self.claimant.as_ref()?;
+        (!claimant.server_end.is_cancelled()).then_some(self.claims)
     }
 
     pub(super) fn release_claim(&mut self, link: &Arc<Link>) {

@@ -54,14 +54,13 @@ impl Database {
         self.acquire_session_lock(&slot_mark(slot), &activity).await
     }
 
-    /// Returns whether a session has the [claim](Self::claim_slot).
-    pub(crate) async fn is_slot_claimed(&self, slot: &SlotName) -> Result<bool, SourceError> {
-        let sql = "SELECT EXISTS (
-                       SELECT FROM pg_catalog.pg_locks l
-                       JOIN pg_catalog.pg_database d ON d.oid = l.database
-                       WHERE l.locktype = 'advisory' AND l.objsubid = 1 AND l.granted
-                         AND d.datname = pg_catalog.current_database()
-                         AND (l.classid::bigint << 32) | l.objid::bigint = pg_catalog.hashtextextended($1, 0))";
+    /// Returns the server process that has the [claim](Self::claim_slot).
+    pub(crate) async fn slot_claimant(&self, slot: &SlotName) -> Result<Option<i32>, SourceError> {
+        let sql = "SELECT max(l.pid) AS claimant FROM pg_catalog.pg_locks l
+                   JOIN pg_catalog.pg_database d ON d.oid = l.database
+                   WHERE l.locktype = 'advisory' AND l.objsubid = 1 AND l.granted
+                     AND d.datname = pg_catalog.current_database()
+                     AND (l.classid::bigint << 32) | l.objid::bigint = pg_catalog.hashtextextended($1, 0)";
         let row = self
             .query_one("looking for a running snapshot", sql, &[&slot_mark(slot)])
             .await?;

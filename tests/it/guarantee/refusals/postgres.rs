@@ -32,6 +32,7 @@ pub const WAL: &[Guard] = &[
     Guard::new("AS made_by", "It detects a publication that changed before the first checkpoint."),
     Guard::new("SELECT reads.system::text", "It finds the store of the state."),
     Guard::new("pg_try_advisory_lock(key)", "Only one instance may create the slot."),
+    Guard::new("AS wait_marker", "A first start owes the rows that were written while it waited for the table."),
     Guard::new("SET DateStyle", "The settings fix the format of the stream's values."),
     Guard::new("_REPLICATION_SLOT", "The temporary slot gives a snapshot its position."),
     Guard::new("pg_copy_logical_replication_slot", "It secures the position."),
@@ -47,6 +48,7 @@ pub const WAL: &[Guard] = &[
 #[rustfmt::skip]
 const ENVELOPE: &[Guard] = &[
     Guard::new("GROUP BY virtualtransaction", "The catalog must show a table's key as the stream's transaction left it."),
+    Guard::new("AS claimant", "A snapshot must not overwrite the changes that another replica has sent."),
 ];
 
 /// Returns the statements that the WAL needs only for the requested form.
