@@ -38,6 +38,7 @@ mod driver;
 mod infer;
 pub mod model;
 pub mod ops;
+mod panics;
 mod registry;
 pub mod relay;
 pub mod router;

@@ -20,6 +20,7 @@ mod log_levels;
 mod logging;
 mod metrics;
 mod monitor;
+pub(crate) mod open_files;
 mod overview;
 mod page;
 mod progress;

@@ -86,7 +86,10 @@ impl Worker {
         new_status: StatusFactory,
         shutdown: CancellationToken,
     ) -> Self {
-        let host = Arc::new(ThreadHost(Arc::clone(&config)));
+        let host = Arc::new(ThreadHost {
+            config: Arc::clone(&config),
+            shutdown: shutdown.clone(),
+        });
         Self::with_host(host, config, files, monitor, new_status, shutdown)
     }
 
@@ -175,7 +178,6 @@ impl Worker {
         match exit.or_else(|| self.exits.try_recv().ok()) {
             None => Ok(()),
             Some(ProcessExit::Failed(failure)) => Err(failure),
-            Some(ProcessExit::Panicked(panic)) => std::panic::resume_unwind(panic),
         }
     }
 }

@@ -14,13 +14,14 @@ use super::files::FilesError;
 use super::{Exit, connector_info, events, new_monitor, print_error, traces, version};
 use crate::config::{ConfigErrors, Http, WorkerConfig};
 use crate::convert::STACK_BYTES;
-use crate::driver;
+use crate::driver::{self, ThreadFailure};
 use crate::model::{Cause, Problem};
 use crate::ops::{
     self, AccessSettings, ConnectorInfo, ListenError, LogFormat, Monitor, Registrar, Registration,
-    Server, SpanExporter,
+    Server, SpanExporter, open_files,
 };
-use crate::relay::{self, ProcessMode, RunFailure, Stop};
+use crate::panics::{self, Panic, PanicWatch};
+use crate::relay::{self, RunFailure};
 use crate::worker::{StatusFactory, Worker};
 
 /// `outboxd run`
@@ -53,6 +54,7 @@ impl RunArgs {
         if let Err(reason) = ops::init(format, level, json) {
             return print_error(&reason, Exit::Usage);
         }
+        panics::install_hook();
         let alone = match (configs.as_slice(), loaded.invalid_files.as_slice(), &worker) {
             ([config], [], None) => Some(config),
             _ => None,
@@ -71,6 +73,7 @@ impl RunArgs {
             relay::recovery_command::spelling(config).select_for_process();
         }
         tracing::info!("Starting outboxd {}.", version());
+        open_files::raise_limit();
         announce_registration(worker.as_ref(), &access);
         access.allows_registration &= worker.is_some();
         let environment = self.sources.environment().unwrap_or_default();
@@ -96,6 +99,10 @@ impl RunArgs {
             None => (format!("{error:#}"), Exit::Failed),
         };
         tracing::error!("outboxd is exiting: {message}");
+        if error.is::<Panic>() {
+            // This gives the exit code of any Rust program that panics, 101.
+            std::panic::resume_unwind(Box::new(()));
+        }
         exit
     }
 }
@@ -159,8 +166,7 @@ struct Process {
 /// Runs the connectors. No thread is started until the configuration has been validated.
 fn run(process: Process) -> anyhow::Result<()> {
     let _failpoints = relay::failpoint::arm();
-    // Each relay has its own thread (see `driver::run_all`). A lone relay runs on this thread
-    // instead, because the other tasks on this thread do very little work.
+    // Each relay has its own thread, so this one is always free for probes and signals.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .thread_stack_size(STACK_BYTES)
@@ -176,7 +182,15 @@ fn run(process: Process) -> anyhow::Result<()> {
         let hangups =
             signal(SignalKind::hangup()).context("could not install the SIGHUP handler")?;
         tokio::spawn(ignore_sighup(hangups));
-        process.run(shutdown).await
+
+        // This thread's tasks serve all connectors, and only a new process can replace them.
+        let panics = PanicWatch::default();
+        panics.watch_thread();
+        tokio::select! {
+            biased;
+            panic = panics.wait() => Err(panic.into()),
+            result = process.run(shutdown) => result,
+        }
     })
 }
 
@@ -212,8 +226,11 @@ impl Process {
         let mut connectors: Vec<_> = connectors.collect();
         serve(http, self.access, None, monitor).await?;
         if is_alone && let Some((config, status)) = connectors.pop() {
-            let stop = Stop::new(shutdown, config.delivery.shutdown_timeout);
-            return Ok(driver::run(&config, &stop, &status, ProcessMode::Alone).await?);
+            let result = driver::run_alone(config, status, shutdown).await;
+            return result.map_err(|failure| match failure {
+                ThreadFailure::Failed(error) => error.into(),
+                ThreadFailure::Panicked(panic) => panic.into(),
+            });
         }
         Ok(driver::run_all(connectors, shutdown).await?)
     }
@@ -249,7 +266,10 @@ async fn serve(
         );
         let server = server.with_access(access).with_registrar(registrar);
         tokio::spawn(server.serve(monitor.clone()));
+        // The server sets its descriptors aside before the connectors can take them.
+        tokio::task::yield_now().await;
     }
+    tokio::spawn(open_files::watch(monitor.clone()));
     tokio::spawn(monitor.upkeep());
     Ok(())
 }

@@ -1,10 +1,12 @@
 //! Runs one connector, or several in one process.
 
 mod all;
+mod thread;
 
 use std::time::Duration;
 
-pub(crate) use all::{run_all, run_on_thread};
+pub(crate) use all::{run_all, run_among_others};
+pub(crate) use thread::{ThreadFailure, run_alone};
 
 use super::select;
 use crate::config::Connector;

@@ -70,6 +70,10 @@ macro_rules! causes {
 causes! {
     /// The connector's loop has not run for 30 s.
     RelayStalled: "relay_stalled", Page, Some("restart");
+    /// A bug in outboxd has ended the connector, which waits for a restart.
+    RelayPanicked: "relay_panicked", Page, Some("restart");
+    /// The connector cannot connect, and the process is at its limit of open files.
+    OpenFilesExhausted: "open_files_exhausted", Page, Some("restart");
     /// The database no longer has the log from the connector's position, as when a slot is lost or
     /// missing.
     PositionLost: "position_lost", Page, Some("slot-lost");
@@ -224,7 +228,9 @@ impl Cause {
     pub(crate) const fn needs_intervention(self) -> bool {
         matches!(
             self,
-            Self::PositionLost
+            Self::RelayPanicked
+                | Self::OpenFilesExhausted
+                | Self::PositionLost
                 | Self::ChangesExpired
                 | Self::BinlogGap
                 | Self::BinlogStopped

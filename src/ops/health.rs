@@ -98,8 +98,10 @@ const NO_EVENT: u64 = u64::MAX;
 
 impl Health {
     /// The relay loop runs at least every few seconds, even when idle. After this timeout it is
-    /// considered stalled, and a restart may help.
+    /// considered stalled.
     const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+    /// The time after which a stalled loop is no longer expected to continue.
+    const HANG_TIMEOUT: Duration = Duration::from_secs(600);
 
     pub(super) fn new(max_unacknowledged: Duration, pause_cause: Cause, now: Instant) -> Self {
         Self {
@@ -184,6 +186,11 @@ impl Health {
         }
         let detail = format!("the relay has been stalled for {} s", age.as_secs());
         Err(Problem::new(Cause::RelayStalled, detail).backdate(age))
+    }
+
+    /// Returns whether only a restart of the process can help, because a thread cannot be killed.
+    pub(super) fn is_hung(&self, now: Instant) -> bool {
+        self.elapsed(self.last_alive.load(Ordering::Relaxed), now) > Self::HANG_TIMEOUT
     }
 
     /// Checks that events are being delivered.

@@ -9,7 +9,6 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use axum::serve::Listener;
 use axum::{Extension, Router};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -19,6 +18,7 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
 use super::access::{AccessSettings, HttpAccess, guard_request};
+use super::open_files::FileReserve;
 use super::readiness::ReadinessQuery;
 use super::{
     ConnectorStatus, HealthResponse, Monitor, Registrar, connect, page, quarkus, runbooks,
@@ -169,10 +169,12 @@ const MAX_CONNECTIONS: usize = 256;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Serves connections like [`axum::serve`], but with an idle timeout and a connection limit.
-async fn serve_connections(mut listener: TcpListener, router: Router, idle_timeout: Duration) {
+async fn serve_connections(listener: TcpListener, router: Router, idle_timeout: Duration) {
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let reserve = Arc::new(FileReserve::default());
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
-        let (socket, peer) = Listener::accept(&mut listener).await;
+        let (socket, peer) = reserve.accept(&listener).await;
+        let reserve = Arc::clone(&reserve);
         let service = router.clone().layer(Extension(ConnectInfo(peer)));
         tokio::spawn(async move {
             let service = TowerToHyperService::new(service);
@@ -182,6 +184,7 @@ async fn serve_connections(mut listener: TcpListener, router: Router, idle_timeo
                 .serve_connection(TokioIo::new(socket), service);
             // Connection errors affect only the client.
             let _ = connection.await;
+            reserve.refill();
             drop(permit);
         });
     }

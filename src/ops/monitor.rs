@@ -46,7 +46,7 @@ pub struct ProcessOverview {
 /// The overall result of a health check and the result for each connector.
 #[derive(Debug, Serialize)]
 pub struct HealthResponse {
-    /// Whether all connectors are healthy.
+    /// Whether the process passes the check.
     pub ok: bool,
     connectors: Vec<ConnectorState>,
     /// The reason that a worker cannot store or start connectors.
@@ -140,10 +140,16 @@ impl Monitor {
         metrics::merge(&texts)
     }
 
-    /// Checks that every relay loop is running. If one has stalled, a restart may help.
+    /// Checks that the process needs no restart. That would interrupt every connector, so a stalled
+    /// one counts only if all have stalled, or if it has been stalled for ten minutes.
     pub fn live(&self) -> HealthResponse {
         let now = clock::now();
-        self.check_all(|connector| connector.live(now))
+        let is_hung = |connector: &ConnectorStatus| connector.health().is_hung(now);
+
+        let mut health = self.check_all(|connector| connector.live(now));
+        let is_any_live = health.connectors.iter().any(|state| state.ok);
+        health.ok |= is_any_live && !self.connectors().iter().any(is_hung);
+        health
     }
 
     /// Checks that every connector is streaming and delivering.
@@ -498,6 +504,24 @@ mod tests {
             r#"outboxd_events_delivered_total{connector="claims",topic="(further topics)"}"#;
         assert_eq!(value(&monitor, overflow).as_deref(), Some("2000"));
         assert_eq!(connector.delivered_topics().len(), 1000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_connector_fails_liveness_only_if_a_restart_is_needed() {
+        let monitor = Monitor::new("2");
+        assert!(monitor.live().ok);
+        let _stalled = monitor.connector(ConnectorInfo::named("claims"));
+        let other = monitor.connector(ConnectorInfo::named("orders"));
+
+        tokio::time::advance(Duration::from_secs(31)).await;
+        assert!(!monitor.live().ok, "both have stalled");
+        other.record_alive();
+        let health = monitor.live();
+        assert!(health.ok && !health.connectors[0].ok);
+
+        tokio::time::advance(Duration::from_secs(600)).await;
+        other.record_alive();
+        assert!(!monitor.live().ok, "one hangs");
     }
 
     #[test]

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-use super::{BlockerView, ConnectorStatus, Registration, Runbook};
+use super::{BlockerView, ConnectorStatus, Registration, Runbook, open_files};
 use crate::clock;
 use crate::model::{Cause, MAX_LISTED_NAMES, Problem, ProblemSeverity};
 use history::ProblemHistory;
@@ -47,6 +47,8 @@ pub(super) struct VerdictState {
     replica_difference: RolloutProblem,
     /// The reason why the database server receives no events.
     standstill: Option<Problem>,
+    /// The problem of a process that is at its limit of open files.
+    pub(super) file_shortage: Option<Problem>,
     pub(super) tokens: TokenWatch,
     history: ProblemHistory,
 }
@@ -172,6 +174,11 @@ impl ConnectorStatus {
         let mut others = self.measured_problems(now);
         let mut stoppage = self.stoppage(now);
         let mut state = self.verdict_state();
+        if let (Some(symptom), Some(shortage)) = (&mut stoppage, &state.file_shortage)
+            && open_files::can_cause(symptom.cause)
+        {
+            symptom.clone_from(shortage);
+        }
         others.extend(state.tokens.problems());
         others.extend(state.rollout_problems(now).into_iter().flatten());
         others.extend(state.standstill.clone());

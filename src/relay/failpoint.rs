@@ -3,7 +3,8 @@
 //! They are no-ops without the `failpoints` feature, which release builds never enable.
 //!
 //! The `FAILPOINTS` variable configures them: `after-enqueue=500*off->return` ignores 500 hits and
-//! crashes on the next one (see the `fail` crate for the syntax).
+//! crashes on the next one (see the `fail` crate for the syntax). At the same points,
+//! `1*panic(TEXT)` panics once, and `sleep(MILLISECONDS)` blocks the thread.
 
 /// A point at which the process can crash, as if by `kill -9`.
 #[derive(Debug, Clone, Copy)]
@@ -28,6 +29,8 @@ pub(super) enum CrashPoint {
     DuringCommit,
     /// The commit has succeeded, and nothing has been confirmed or marked.
     AfterCommit,
+    /// The heartbeat's task, which nothing joins, is about to emit one.
+    BeforeHeartbeat,
 }
 
 #[cfg(feature = "failpoints")]
@@ -55,6 +58,7 @@ mod points {
             CrashPoint::BeforeCommit => "before-commit",
             CrashPoint::DuringCommit => "during-commit",
             CrashPoint::AfterCommit => "after-commit",
+            CrashPoint::BeforeHeartbeat => "before-heartbeat",
         };
         if is_reached(name) {
             if matches!(point, CrashPoint::DuringCommit) {

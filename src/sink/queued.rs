@@ -47,6 +47,7 @@ pub(crate) use transport::{
 use super::producer::drop_in_background;
 use super::{DeliveryFailure, ProbeSchedule, Reports, SinkError, SinkProbe, SinkProducer};
 use crate::model::{Record, Sequence};
+use crate::panics::inherit_watch;
 use health::BrokerState;
 use key_order::{Destination, KeyOrder};
 use pending::PendingMessage;
@@ -94,7 +95,7 @@ impl<T: Transport> QueuedProducer<T> {
         let transport = Arc::clone(&producer.transport);
         let thread = std::thread::Builder::new()
             .name(T::NAME.to_lowercase().replace(' ', ""))
-            .spawn(move || {
+            .spawn(inherit_watch(move || {
                 runtime.block_on(async {
                     // Dropping the sender also signals shutdown.
                     let _ = stop_rx.await;
@@ -102,7 +103,7 @@ impl<T: Transport> QueuedProducer<T> {
                 });
                 // Do not wait for DNS lookups, which can be slow.
                 runtime.shutdown_background();
-            })
+            }))
             .map_err(SinkError::Thread)?;
 
         producer.thread = Some((stop_tx, thread));

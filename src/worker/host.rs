@@ -1,6 +1,5 @@
 //! The worker's access to files, databases and threads.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -11,7 +10,8 @@ use crate::driver;
 use crate::model::finding::Finding;
 use crate::model::{SlotView, SubmittedConfig};
 use crate::ops::ConnectorStatus;
-use crate::relay::{RunFailure, Stop};
+use crate::panics::describe_task_error;
+use crate::relay::RunFailure;
 
 /// All of a worker's I/O apart from its config topic.
 ///
@@ -32,7 +32,8 @@ pub(super) trait WorkerHost: Send + Sync {
     /// Runs a connector until `stop` is cancelled, or until it fails in a way that ends the process.
     ///
     /// The connector must follow the desired state in `status`, and report its failures and
-    /// confirmed positions there. It must have released its source and its memory on return.
+    /// confirmed positions there. It must have released its source and its memory on return,
+    /// unless the process is shutting down.
     async fn run(
         &self,
         config: Connector,
@@ -52,11 +53,13 @@ pub(super) enum CallError<E> {
 /// The end of a connector's run that also ends the process.
 pub(super) enum ProcessExit {
     Failed(RunFailure),
-    Panicked(Box<dyn Any + Send>),
 }
 
 /// The host that makes each call on its own thread.
-pub(super) struct ThreadHost(pub(super) Arc<WorkerConfig>);
+pub(super) struct ThreadHost {
+    pub(super) config: Arc<WorkerConfig>,
+    pub(super) shutdown: CancellationToken,
+}
 
 #[async_trait]
 impl WorkerHost for ThreadHost {
@@ -65,7 +68,7 @@ impl WorkerHost for ThreadHost {
         name: &str,
         submitted: &SubmittedConfig,
     ) -> Result<LoadedConnector, CallError<ConfigErrors>> {
-        let worker = Arc::clone(&self.0);
+        let worker = Arc::clone(&self.config);
         let name = name.to_owned();
         let submitted = submitted.clone();
         off_thread(async move || worker.load_connector(&name, &submitted)).await
@@ -82,15 +85,8 @@ impl WorkerHost for ThreadHost {
         status: ConnectorStatus,
         stop: CancellationToken,
     ) -> Result<(), ProcessExit> {
-        let stop = Stop::new(stop, config.delivery.shutdown_timeout);
-        let thread = move || driver::run_on_thread(&config, &stop, &status);
-
-        match tokio::task::spawn_blocking(thread).await {
-            Ok(result) => result.map_err(ProcessExit::Failed),
-            Err(error) => error
-                .try_into_panic()
-                .map_or(Ok(()), |panic| Err(ProcessExit::Panicked(panic))),
-        }
+        let run = driver::run_among_others(config, status, stop, self.shutdown.clone());
+        run.await.map_err(ProcessExit::Failed)
     }
 }
 
@@ -105,10 +101,8 @@ async fn off_thread<T: Send + 'static, E: Send + 'static>(
         runtime.map(|runtime| runtime.block_on(call()))
     });
 
-    match task
-        .await
-        .unwrap_or_else(|error| Err(std::io::Error::other(error)))
-    {
+    let panicked = |error| Err(std::io::Error::other(describe_task_error(error)));
+    match task.await.unwrap_or_else(panicked) {
         Ok(result) => result.map_err(CallError::Returned),
         Err(error) => Err(CallError::Thread(format!(
             "a background thread has failed: {error}"

@@ -35,6 +35,8 @@ pub struct Setup {
     pub other_connectors: Vec<(String, Map<String, Value>)>,
     /// Environment variables to set in addition to the inherited ones.
     pub environment: Vec<(String, String)>,
+    /// The options of the shell's `ulimit` under which outboxd runs, such as `-Sn 1024`.
+    pub ulimit: Option<&'static str>,
     /// A step that prepares the database for the configuration, before each command except `setup`.
     pub preparation: Option<Preparation>,
     services: Services,
@@ -116,6 +118,7 @@ impl Setup {
             uses_environment_only: false,
             other_connectors: Vec::new(),
             environment: Vec::new(),
+            ulimit: None,
             preparation: None,
             services,
         }
@@ -211,6 +214,11 @@ impl Setup {
         };
         let connector = write(CONNECTOR_FILE, "test", &self.connector);
         let mut command = Command::new(&self.program);
+        if let Some(options) = self.ulimit {
+            let script = format!("ulimit {options} && exec \"$0\" \"$@\"");
+            command = Command::new("sh");
+            command.args(["-c", &script]).arg(&self.program);
+        }
         command.args(["--log-format", "text"]).args(subcommand);
         if !self.uses_environment_only {
             command.arg(self.file.as_ref().unwrap_or(&connector));

@@ -1,13 +1,20 @@
 //! Runs several connectors in one process, isolated from each other's failures.
 
-use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
-use tracing::Instrument;
+use std::sync::Arc;
+use std::time::Duration;
 
-use super::run;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio_util::sync::CancellationToken;
+
+use super::thread::{ConnectorThread, ThreadFailure};
 use crate::config::{Connector, OnFatal};
-use crate::ops::{self, DesiredState};
-use crate::relay::{Failure, ProcessMode, RunFailure, Stop, recovery_command};
+use crate::model::{Cause, ErrorClass, Problem, scale_interval};
+use crate::ops::{ConnectorStatus, Runbook};
+use crate::relay::{Failure, ProcessMode, RunFailure, recovery_command};
+
+/// The delay before another start, if the system had no thread or descriptor for the connector.
+const RESOURCE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs connectors concurrently until a stop is requested. Log lines include the connector name.
 ///
@@ -16,85 +23,118 @@ use crate::relay::{Failure, ProcessMode, RunFailure, Stop, recovery_command};
 /// the others gracefully. Without that setting, a failed connector stays in the failed state and
 /// periodically checks whether the cause is fixed, even if it has never streamed.
 pub(crate) async fn run_all(
-    connectors: Vec<(Connector, ops::ConnectorStatus)>,
-    shutdown_token: CancellationToken,
+    connectors: Vec<(Connector, ConnectorStatus)>,
+    shutdown: CancellationToken,
 ) -> Result<(), RunFailure> {
-    let mut tasks = JoinSet::new();
+    let mut runs = FuturesUnordered::new();
     for (config, status) in connectors {
-        let stop = Stop::new(shutdown_token.clone(), config.delivery.shutdown_timeout);
-        tasks.spawn_blocking(move || run_on_thread(&config, &stop, &status));
+        let stop = shutdown.clone();
+        runs.push(run_among_others(config, status, stop, shutdown.clone()));
     }
+
     let mut first_result = Ok(());
-    while let Some(result) = tasks.join_next().await {
-        match result {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                shutdown_token.cancel();
-                first_result = first_result.and(Err(error));
-            }
-            // Propagate the panic as for a single connector. The slots keep their positions.
-            Err(error) => std::panic::resume_unwind(error.into_panic()),
+    while let Some(result) = runs.next().await {
+        if result.is_err() {
+            shutdown.cancel();
         }
+        first_result = first_result.and(result);
     }
     first_result
 }
 
-/// Runs a connector on its own thread, because a relay sleeps between reads of a busy stream.
-pub(crate) fn run_on_thread(
-    config: &Connector,
-    stop: &Stop,
-    status: &ops::ConnectorStatus,
+/// Runs one of a process's connectors until `stop` is cancelled, which `shutdown` must imply.
+///
+/// # Errors
+/// Fails only with `outboxd.on.fatal=exit`, for which a panic is a fatal error.
+pub(crate) async fn run_among_others(
+    config: Connector,
+    status: ConnectorStatus,
+    stop: CancellationToken,
+    shutdown: CancellationToken,
 ) -> Result<(), RunFailure> {
-    // Use the error level so that no log filter disables the span.
-    let span = tracing::error_span!("relay", connector = %config.name);
-    let spelling = recovery_command::spelling(config);
-    status.set_spelling(spelling.clone());
-    let _spelling = spelling.enter();
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .on_thread_start(move || spelling.clone().select_for_thread())
-        .build()
-        .map_err(|error| RunFailure::Preflight(Failure::Runtime(error)))?;
-    runtime.block_on(run_one(config, stop, status).instrument(span))
-}
+    let thread = ConnectorThread {
+        config: Arc::new(config),
+        status,
+        process_mode: ProcessMode::Others,
+        stop,
+        shutdown,
+    };
 
-async fn run_one(
-    config: &Connector,
-    stop: &Stop,
-    status: &ops::ConnectorStatus,
-) -> Result<(), RunFailure> {
     loop {
-        let desired_state = status.desired_state();
-        let result = run(config, stop, status, ProcessMode::Others).await;
-        match (result, config.on_fatal) {
-            (Err(error), OnFatal::Stay) => stay_failed(&error, status, stop, desired_state).await,
-            (result, _) => return result,
+        let Err(failure) = thread.run().await else {
+            return Ok(());
+        };
+        if thread.config.on_fatal == OnFatal::Exit {
+            return Err(match failure {
+                ThreadFailure::Failed(error) => error,
+                ThreadFailure::Panicked(panic) => {
+                    RunFailure::Stopped(Failure::Unusable(panic.to_string()))
+                }
+            });
         }
-        if stop.is_requested() {
+
+        stay_failed(&thread, failure).await;
+        if thread.stop.is_cancelled() {
             return Ok(());
         }
     }
 }
 
 /// Keeps the connector in the failed state until a stop or restart is requested. An automatic retry
-/// would resend the whole snapshot.
-async fn stay_failed(
-    error: &RunFailure,
-    status: &ops::ConnectorStatus,
-    stop: &Stop,
-    desired_state: DesiredState,
-) {
-    let problem = ops::Runbook::refer(error.to_problem());
-    status.report_failed(problem.clone());
-    tracing::error!(
-        error = problem.detail,
-        cause = %problem.cause,
-        "Connector failed permanently; other connectors will keep running. Once the cause is fixed, restart \
-         the process, or restart this connector with POST /connectors/{}/restart.",
-        status.name()
+/// would resend the whole snapshot, or the events before a panic, again and again.
+async fn stay_failed(thread: &ConnectorThread, failure: ThreadFailure) {
+    let status = &thread.status;
+    let desired_state = status.desired_state();
+    let is_retried = matches!(
+        failure,
+        ThreadFailure::Failed(RunFailure::Preflight(Failure::Runtime(_)))
     );
+    report_failure(thread, &failure, is_retried);
+
     tokio::select! {
-        () = status.alive_during(stop.requested()) => {}
-        () = status.wait_for_change(desired_state) => {}
+        biased;
+        () = status.alive_during(thread.stop.cancelled()) => {}
+        () = status.wait_for_change(desired_state) => status.set_starting(),
+        () = tokio::time::sleep(scale_interval(RESOURCE_RETRY_INTERVAL)), if is_retried => {}
     }
+}
+
+fn report_failure(thread: &ConnectorThread, failure: &ThreadFailure, is_retried: bool) {
+    let status = &thread.status;
+    let _span = thread.span().entered();
+    let _spelling = recovery_command::spelling(&thread.config).enter();
+
+    let problem = match failure {
+        ThreadFailure::Failed(error) => Runbook::refer(error.to_problem()),
+        ThreadFailure::Panicked(panic) => {
+            let detail = format!("{panic}; no event is lost, so restart the connector");
+            let problem = Runbook::refer(Problem::new(Cause::RelayPanicked, detail));
+            status.record_problem(ErrorClass::Fatal, &problem);
+
+            // The relay had no chance to report the end of its attempt.
+            status.progress().end_attempt();
+            status.set_in_flight(0, 0, None);
+            status.set_snapshot_running(false);
+            problem
+        }
+    };
+
+    if is_retried {
+        tracing::error!(
+            error = problem.detail,
+            cause = %problem.cause,
+            "Connector failed. Raise the process's limit of open files or threads, or give it fewer \
+             connectors. Retrying every {} s.",
+            RESOURCE_RETRY_INTERVAL.as_secs()
+        );
+    } else {
+        tracing::error!(
+            error = problem.detail,
+            cause = %problem.cause,
+            "Connector failed permanently; other connectors will keep running. Once the cause is fixed, restart \
+             the process, or restart this connector with POST /connectors/{}/restart.",
+            status.name()
+        );
+    }
+    status.report_failed(problem);
 }

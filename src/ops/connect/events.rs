@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::{ApiError, ApiResult, find_connector, not_found};
 use crate::ops::http::{AppState, json};
+use crate::panics::describe_task_error;
 
 /// The search criterion of an event lookup.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,7 +68,7 @@ pub(super) async fn events(
     // Search on a separate thread so that the relay is not blocked.
     let result = tokio::task::spawn_blocking(move || finder(&query, &topics)).await;
     let internal_error = |reason| ApiError(StatusCode::INTERNAL_SERVER_ERROR, reason);
-    let result = result.map_err(|error| internal_error(error.to_string()))?;
+    let result = result.map_err(|error| internal_error(describe_task_error(error)))?;
     Ok(json(
         StatusCode::OK,
         &json!({"events": result.map_err(internal_error)?}),

@@ -12,6 +12,7 @@ use super::connection::SinkConnection;
 use crate::config::{self, Settings};
 use crate::model::{ErrorChain, Header, Record, RepeatLimiter, Sequence};
 use crate::relay::error::Failure;
+use crate::relay::failpoint::{self, CrashPoint};
 use crate::sink::{SinkDriver, SinkError};
 use crate::source::HeartbeatTarget;
 use record::HeartbeatRecord;
@@ -75,6 +76,7 @@ impl HeartbeatTask {
         let heartbeat_loop = async {
             loop {
                 ticks.tick().await;
+                failpoint::maybe_crash(CrashPoint::BeforeHeartbeat);
                 match self.emit().await {
                     Ok(()) => log_limit.reset(),
                     Err(error) => {

@@ -3,7 +3,7 @@
 use std::error::Error;
 
 use crate::model::{Cause, ErrorChain, Problem};
-use crate::ops::Runbook;
+use crate::ops::{Runbook, open_files};
 use crate::relay::error::{EventError, EventRejection, Failure, RunFailure};
 use crate::source::DatabaseErrorKind;
 use crate::source::postgres::SourceError;
@@ -26,6 +26,7 @@ impl Failure {
                 Cause::DatabaseUnavailable
             }
             Self::Reports(_) => Cause::ProducerFailed,
+            Self::Runtime(error) if open_files::is_exhaustion(error) => Cause::OpenFilesExhausted,
             Self::NotYet(_)
             | Self::Unusable(_)
             | Self::Stream(_)

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::config::Settings;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{AvroConverter, Cause, SchemaSelection, TopicName, advice};
+use crate::panics::describe_task_error;
 use crate::registry::{RegistryClient, RegistryError};
 use fitness::EventForm;
 
@@ -39,7 +40,8 @@ pub(crate) async fn check_registries(
     let mut findings = Vec::new();
     for check in checks.collect::<Vec<_>>() {
         findings.extend(check.await.unwrap_or_else(|error| {
-            let message = format!("Could not check the schema registry: {error}.");
+            let reason = describe_task_error(error);
+            let message = format!("Could not check the schema registry: {reason}.");
             vec![Finding::wait(message, advice("run the check again"))]
         }));
     }

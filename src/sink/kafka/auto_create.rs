@@ -85,7 +85,8 @@ impl AutoCreator {
         };
         let span = tracing::Span::current();
         let builder = std::thread::Builder::new().name("topic-creation".to_owned());
-        match builder.spawn(move || span.in_scope(|| worker.run())) {
+        let run = crate::panics::inherit_watch(move || span.in_scope(|| worker.run()));
+        match builder.spawn(run) {
             Ok(thread) => self.thread = Some(thread),
             // The next poll tries again.
             Err(error) => tracing::debug!("Cannot start the thread that creates topics: {error}."),

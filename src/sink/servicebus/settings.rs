@@ -6,6 +6,7 @@ use roxmltree::{Document, Node};
 
 use super::auth::EntityToken;
 use super::options::ServiceBusOptions;
+use crate::panics::describe_task_error;
 use crate::token::build_agent;
 
 /// Queue or topic settings that are available from the management API but not over AMQP.
@@ -105,7 +106,7 @@ async fn fetch_resource(options: &ServiceBusOptions, path: &str) -> Result<Strin
             status => Err(format!("{address} responded with status {status}")),
         }
     });
-    task.await.map_err(|error| error.to_string())?
+    task.await.map_err(describe_task_error)?
 }
 
 fn parse_subscriptions(feed: &str) -> Option<Vec<(String, bool)>> {

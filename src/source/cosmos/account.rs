@@ -19,6 +19,7 @@ use super::session::SessionTokens;
 use super::signature::{self, AccountKey};
 use super::{ClientOptions, CosmosError};
 use crate::model::ExponentialBackoff;
+use crate::panics::describe_task_error;
 use crate::tls::{self, PinnedCertificate};
 use crate::token::{Tokens, agent_config};
 
@@ -354,7 +355,7 @@ impl Account {
         let http_request = http_request.map_err(|error| transient(error.to_string()))?;
         let agent = self.inner.agent.clone();
         let response = tokio::task::spawn_blocking(move || execute(&agent, http_request)).await;
-        let response = match response.map_err(|error| transient(error.to_string()))? {
+        let response = match response.map_err(|error| transient(describe_task_error(error)))? {
             Ok(response) => response,
             Err(error) if tls::is_untrusted(&error) => {
                 let option = ClientOptions::CERTIFICATE;

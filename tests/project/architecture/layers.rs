@@ -7,8 +7,9 @@ use super::imports::{module_path, referenced_paths};
 use super::read_sources;
 
 /// The modules that each top-level module may import.
-const ALLOWED_IMPORTS: [(&str, &[&str]); 20] = [
+const ALLOWED_IMPORTS: [(&str, &[&str]); 21] = [
     ("clock", &[]),
+    ("panics", &[]),
     ("spelling", &[]),
     ("model", &[]),
     ("tls", &[]),
@@ -45,7 +46,7 @@ const ALLOWED_IMPORTS: [(&str, &[&str]); 20] = [
     (
         "driver",
         &[
-            "model", "source", "router", "sink", "config", "ops", "relay",
+            "model", "source", "router", "convert", "sink", "config", "ops", "relay",
         ],
     ),
     (
@@ -193,7 +194,7 @@ fn is_allowed(importer: &[&str], path: &[&str]) -> bool {
         (["cli", from @ ..], ["source", to, ..]) if is_database(to) => {
             from.first() == Some(&"init")
         }
-        (_, ["clock" | "spelling", ..]) => true,
+        (_, ["clock" | "panics" | "spelling", ..]) => true,
         ([from, ..], [to, ..]) => {
             let mut modules = ALLOWED_IMPORTS.iter();
             from == to || modules.any(|(name, below)| name == from && below.contains(to))

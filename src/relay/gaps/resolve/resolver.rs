@@ -15,6 +15,7 @@ use crate::config::Settings;
 use crate::convert::STACK_BYTES;
 use crate::model::{Cause, ErrorChain, ErrorClass, GapAuditOptions, Problem};
 use crate::ops::ConnectorStatus;
+use crate::panics::inherit_watch;
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::relay::gaps::ledger::{AuditResult, BackfillState, Gap};
@@ -99,7 +100,7 @@ where
 
     let thread = std::thread::Builder::new()
         .stack_size(STACK_BYTES)
-        .spawn(run);
+        .spawn(inherit_watch(run));
     Box::pin(async move {
         thread.map_err(Failure::Runtime)?;
         receiver.await.unwrap_or(Err(Failure::Overdue))
