@@ -17,6 +17,9 @@ resources:
 serviceAccount: {name: relay}
 service:
   annotations: {prometheus.io/scrape: "true"}
+apiService:
+  type: LoadBalancer
+  annotations: {service.beta.kubernetes.io/azure-load-balancer-internal: "true"}
 serviceMonitor:
   enabled: true
   relabelings: [{sourceLabels: [__meta_kubernetes_pod_node_name], targetLabel: node}]

@@ -118,7 +118,14 @@ securityContext:
   allowPrivilegeEscalation: false
   capabilities: {drop: [ALL]}
 
+# The headless Service, which lists every pod, ready or not, for monitoring.
 service:
+  annotations: {}
+
+# The Service FULLNAME-api, which passes requests for the REST API to a ready pod. Set http.token before
+# you choose a type that is reachable from outside the cluster.
+apiService:
+  type: ClusterIP
   annotations: {}
 
 # Requires the Prometheus Operator. The job label is the release's full name.

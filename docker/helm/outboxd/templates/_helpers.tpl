@@ -9,6 +9,10 @@
 {{- .Values.fullnameOverride | default $default | replace "." "-" | trunc 63 | trimSuffix "-" -}}
 {{- end -}}
 
+{{- define "outboxd.apiServiceName" -}}
+{{- include "outboxd.fullname" . | trunc 59 | trimSuffix "-" }}-api
+{{- end -}}
+
 {{- define "outboxd.selectorLabels" -}}
 app.kubernetes.io/name: {{ include "outboxd.name" . | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}

@@ -23,7 +23,7 @@ fn defaults_spread_two_replicas_and_match_the_other_manifests() {
     kinds.sort_unstable();
     assert_eq!(
         kinds.join(" "),
-        "ConfigMap Deployment PodDisruptionBudget Service ServiceAccount"
+        "ConfigMap Deployment PodDisruptionBudget Service Service ServiceAccount"
     );
     let deployment = &release.resource("Deployment")["spec"];
     assert_eq!(deployment["replicas"], 2);
@@ -36,6 +36,17 @@ fn defaults_spread_two_replicas_and_match_the_other_manifests() {
     );
     let budget = &release.resource("PodDisruptionBudget")["spec"];
     assert_eq!(budget["selector"], deployment["selector"]);
+
+    let api = release.find("Service", "relay-outboxd-api");
+    let port = json!({"name": "api", "port": 8080, "targetPort": "http", "appProtocol": "http"});
+    assert_eq!(
+        api.expect("a Service for the API")["spec"],
+        json!({
+            "type": "ClusterIP",
+            "selector": deployment["selector"]["matchLabels"],
+            "ports": [port],
+        })
+    );
 
     let (container, version) = (release.container(), env!("CARGO_PKG_VERSION"));
     assert_eq!(
