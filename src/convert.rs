@@ -40,8 +40,10 @@ pub use data::Data;
 pub use decimal::Decimal;
 pub(crate) use digits::push_integer;
 pub use encoder::{ConvertError, Encoder, Piece};
-pub(crate) use expand::STACK_BYTES;
 pub use expand::{EmptyArrays, Expansion, ExpansionError, NullMembers};
+pub(crate) use expand::{
+    Expanded, ExpansionFailure, ExpansionLimit, JsonWriter, OversizedPayload, STACK_BYTES,
+};
 pub(crate) use java_hash::sort_like_sized_hash_map;
 pub use literal::literal;
 pub(crate) use neutral_text::to_neutral_text;
@@ -295,7 +297,7 @@ impl Converter {
                     replace_nulls,
                 };
                 if schemas {
-                    out.extend_from_slice(&json::envelope_start(schema, style));
+                    json::push_envelope_start(out, schema, style);
                 }
                 json::push_data(out, schema, data, style)?;
                 if schemas {

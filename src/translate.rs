@@ -54,7 +54,7 @@ mod wanted;
 
 use std::sync::Arc;
 
-use crate::convert::{self, Expansion};
+use crate::convert::{self, Expansion, ExpansionLimit};
 use crate::model::{
     AvroConverters, ChangeOptions, NameFilter, RelationId, TableSelection, TopicName,
 };
@@ -87,7 +87,7 @@ pub(crate) use selected::HeaderEquivalence;
 #[doc(hidden)]
 pub use self::RecordError as NoRecord;
 
-/// The arena is freed if a large value has grown it beyond this size.
+/// The arena is shrunk if a large value has grown it beyond this size.
 const MAX_RETAINED_ARENA_BYTES: usize = 1024 * 1024;
 
 /// Translates events into records by using the router and the converters.
@@ -115,6 +115,7 @@ struct TranslatorSettings {
     converters: convert::Options,
     avro_converters: AvroConverters,
     expansion: Option<Expansion>,
+    expansion_limit: ExpansionLimit,
     chain: Arc<TransformChain>,
     changes: Arc<ChangeOptions>,
     topic_prefix: String,
@@ -132,6 +133,8 @@ pub(crate) struct TranslatorConfig<'c> {
     pub(crate) converters: convert::Options,
     pub(crate) avro: AvroConverters,
     pub(crate) expansion: Option<Expansion>,
+    /// The limit for expanding a payload, and for decoding a message.
+    pub(crate) expansion_limit: ExpansionLimit,
     pub(crate) chain: Arc<TransformChain>,
     pub(crate) changes: Arc<ChangeOptions>,
     pub(crate) topic_prefix: String,
@@ -186,6 +189,7 @@ impl EventTranslator {
                 converters: config.converters,
                 avro_converters: config.avro,
                 expansion: config.expansion,
+                expansion_limit: config.expansion_limit,
                 chain: config.chain,
                 changes: config.changes,
                 topic_prefix: config.topic_prefix,
@@ -326,7 +330,8 @@ impl EventTranslator {
         for buffer in [&mut self.arena, &mut self.computed_text, &mut self.document] {
             buffer.clear();
             if buffer.capacity() > MAX_RETAINED_ARENA_BYTES {
-                *buffer = Vec::new();
+                // Unlike freeing a large block, this does not make glibc keep later ones.
+                buffer.shrink_to(1);
             }
         }
         self.state.properties.clear();

@@ -24,6 +24,7 @@ mod default;
 mod derive;
 mod encoder;
 mod error;
+mod expanded;
 mod logical;
 mod names;
 mod number;

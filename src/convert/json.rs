@@ -22,10 +22,15 @@ pub(super) struct JsonStyle {
 /// Returns the prefix that precedes the value when schemas are enabled
 /// (`JsonConverter.fromConnectData`). The matching suffix is [`ENVELOPE_END`].
 pub(super) fn envelope_start(schema: &Schema, style: JsonStyle) -> Vec<u8> {
-    let mut out = br#"{"schema":"#.to_vec();
-    push_schema(&mut out, schema, None, style);
-    out.extend_from_slice(br#","payload":"#);
+    let mut out = Vec::new();
+    push_envelope_start(&mut out, schema, style);
     out
+}
+
+pub(super) fn push_envelope_start(out: &mut Vec<u8>, schema: &Schema, style: JsonStyle) {
+    out.extend_from_slice(br#"{"schema":"#);
+    push_schema(out, schema, None, style);
+    out.extend_from_slice(br#","payload":"#);
 }
 
 /// Appends a schema, with members in Kafka Connect's order (`JsonConverter.asJsonSchema`).

@@ -1,9 +1,13 @@
 //! Kafka Connect schemas.
 
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use super::Data;
 use crate::model::SchemaMetadata;
+
+/// The memory above which a schema is not kept for later events. The widest table stays below it.
+const LARGE_SCHEMA_BYTES: usize = 1024 * 1024;
 
 /// The type of a value and its optional logical name (`org.apache.kafka.connect.data.Schema`).
 #[derive(Debug, Clone, PartialEq)]
@@ -62,6 +66,9 @@ pub struct Field {
 }
 
 impl Schema {
+    /// The approximate memory of a field, without the text of its name.
+    pub(super) const FIELD_BYTES: usize = size_of::<Field>() + 32;
+
     /// Creates a schema that allows null.
     pub fn optional(kind: Kind) -> Self {
         Self {
@@ -120,6 +127,45 @@ impl Schema {
     /// Creates a required string schema, as used by Debezium's context headers.
     pub fn text() -> Self {
         Self::required(Kind::String)
+    }
+
+    /// Returns whether caches should forget the schema, because only an unusual payload has its size.
+    pub(crate) fn is_large(&self) -> bool {
+        self.memory_bytes() > LARGE_SCHEMA_BYTES
+    }
+
+    fn memory_bytes(&self) -> usize {
+        let inner = match &self.kind {
+            Kind::Array(inner) | Kind::Map(_, inner) => inner.memory_bytes(),
+            Kind::Struct(fields) => (fields.iter())
+                .map(|field| field.name.len() + field.schema.memory_bytes())
+                .sum(),
+            _ => 0,
+        };
+        Self::FIELD_BYTES + self.name.as_deref().map_or(0, str::len) + inner
+    }
+
+    /// Passes the schema to a hasher. Of a default, only the type and the length count.
+    pub(crate) fn hash_into(&self, hasher: &mut impl Hasher) {
+        let default = self.default.as_ref().map(|default| format!("{default:?}"));
+        (self.kind.json_name(), self.optional, &self.name).hash(hasher);
+        (self.version, self.doc, &self.parameters, default).hash(hasher);
+
+        match &self.kind {
+            Kind::Array(items) => items.hash_into(hasher),
+            Kind::Map(keys, values) => {
+                keys.hash_into(hasher);
+                values.hash_into(hasher);
+            }
+            Kind::Struct(fields) => {
+                fields.len().hash(hasher);
+                for field in fields.iter() {
+                    field.name.hash(hasher);
+                    field.schema.hash_into(hasher);
+                }
+            }
+            _ => {}
+        }
     }
 }
 

@@ -98,6 +98,11 @@ pub(crate) trait SinkDriver: Any + fmt::Debug + Send + Sync {
         None
     }
 
+    /// Returns the size above which the settings allow no record, whatever its destination.
+    fn configured_size_limit(&self) -> Option<usize> {
+        None
+    }
+
     /// Returns the size limit of a destination's records, if it can be read without a producer.
     async fn size_limit(&self, _destination: &str) -> Option<usize> {
         None

@@ -1,6 +1,7 @@
 //! Wraps a payload and additional fields in an envelope struct.
 
 use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
 
 use super::problem::EventProblem;
@@ -28,8 +29,8 @@ pub(crate) struct EnvelopeNames {
 #[derive(Debug, PartialEq, Eq, Hash)]
 enum NameKey {
     Version(i64),
-    /// The schema's `Debug` output, which includes everything except default values.
-    Payload(String),
+    /// The hash of the payload's schema, which itself can be larger than the payload.
+    Payload(u64),
 }
 
 impl EnvelopeNames {
@@ -41,7 +42,11 @@ impl EnvelopeNames {
     ) -> Arc<str> {
         let key = match version {
             Some(version) => NameKey::Version(version),
-            None => NameKey::Payload(format!("{payload:?}")),
+            None => {
+                let mut hasher = DefaultHasher::new();
+                payload.hash_into(&mut hasher);
+                NameKey::Payload(hasher.finish())
+            }
         };
         if self.names.len() >= MAX_CACHED_NAMES {
             self.names.clear();

@@ -10,7 +10,9 @@ use super::envelope::{UNUSED_NAME, build_envelope};
 use super::payload::{TranslationState, is_blank, warn_expansion_failed};
 use super::problem::{EventProblem, TranslationFailure};
 use crate::convert::avro::Input;
-use crate::convert::{Data, Expansion, FieldNames, Kind, Schema};
+use crate::convert::{
+    Data, Expansion, ExpansionFailure, ExpansionLimit, FieldNames, Kind, OversizedPayload, Schema,
+};
 use crate::model::{JsonPath, Outbox, SchemaMetadata, TopicName};
 use crate::router::{ConnectRecord, Part, RecordHeader, RouterSettings};
 
@@ -48,16 +50,22 @@ pub(super) struct EventRouter {
     tombstone_on_empty: bool,
     has_envelope: bool,
     expansion: Option<Expansion>,
+    limit: ExpansionLimit,
     /// The last value's schema. An equal one is replaced by it, so that later caches recognise it.
     last_schema: Option<Arc<Schema>>,
 }
 
 impl EventRouter {
-    pub(super) fn new(settings: &RouterSettings, expansion: Option<Expansion>) -> Self {
+    pub(super) fn new(
+        settings: &RouterSettings,
+        expansion: Option<Expansion>,
+        limit: ExpansionLimit,
+    ) -> Self {
         Self {
             tombstone_on_empty: settings.tombstone_on_empty,
             has_envelope: settings.has_envelope(),
             expansion,
+            limit,
             last_schema: None,
         }
     }
@@ -93,8 +101,8 @@ impl EventRouter {
                 None
             };
 
-            value_input = self.value_input(&event, wrapper.as_ref(), state);
-            if let Err(reason) = self.expand(&mut event)
+            value_input = self.value_input(&event, wrapper.as_ref(), state)?;
+            if let Some(reason) = self.expand(&mut event)?
                 && value_input.is_none()
             {
                 warn_expansion_failed(outbox, &reason, &mut state.expansion_warnings);
@@ -111,21 +119,27 @@ impl EventRouter {
         Ok((key.is_some() || value.is_some()).then(|| Box::new(WrittenParts { key, value })))
     }
 
-    /// Expands the payload if that is configured, or returns why it stays as it is.
-    fn expand(&self, event: &mut OutboxEvent<'_>) -> Result<(), String> {
+    /// Expands the payload if that is configured. Returns the reason if it then stays as it is.
+    fn expand(&self, event: &mut OutboxEvent<'_>) -> Result<Option<String>, OversizedPayload> {
         let EventField { name, part } = &mut event.payload;
         match (&self.expansion, &part.data) {
             (Some(expansion), Data::Text(text)) => {
-                let expanded = expansion.expand_named(name, text);
-                let (schema, data) = expanded.map_err(|reason| reason.to_string())?;
-                *part = Part::new(schema, data);
-                Ok(())
+                let expanded = expansion.read(text, self.limit);
+                let tree = expanded.and_then(|expanded| expanded.to_tree(Some(*name)));
+                match tree {
+                    Ok((schema, data)) => *part = Part::new(schema, data),
+                    Err(ExpansionFailure::Unsuitable(reason)) => {
+                        return Ok(Some(reason.to_string()));
+                    }
+                    Err(ExpansionFailure::Oversized(error)) => return Err(error),
+                }
+                Ok(None)
             }
             // Decoding has already expanded a message's objects.
             (Some(_), data) if !data.is_null() && event.json.is_none() => {
-                Err("it is not a string".to_owned())
+                Ok(Some("it is not a string".to_owned()))
             }
-            _ => Ok(()),
+            _ => Ok(None),
         }
     }
 
@@ -134,6 +148,7 @@ impl EventRouter {
             (Some(schema), Some(last)) if Arc::ptr_eq(schema, last) || **schema == **last => {
                 *schema = Arc::clone(last);
             }
+            (Some(schema), _) if schema.is_large() => {}
             (schema, _) => self.last_schema.clone_from(schema),
         }
     }
@@ -144,20 +159,20 @@ impl EventRouter {
         event: &OutboxEvent<'_>,
         wrapper: Option<&Wrapper>,
         state: &mut TranslationState,
-    ) -> Option<Input> {
-        let avro = state
-            .avro
-            .value
-            .as_deref()
-            .filter(|it| it.selects_schema())?;
+    ) -> Result<Option<Input>, OversizedPayload> {
+        let Some(avro) = state.avro.value.as_deref().filter(|it| it.selects_schema()) else {
+            return Ok(None);
+        };
         let is_exact = avro.needs_exact_schema(wrapper.is_some());
 
-        let mut input = event.input(&event.payload, is_exact)?;
+        let Some(mut input) = event.input(&event.payload, is_exact) else {
+            return Ok(None);
+        };
         if let Some(expansion) = self.expansion {
-            input = input.expand(expansion, event.payload.name, is_exact);
+            input = input.expand((expansion, self.limit), event.payload.name, is_exact)?;
         }
         let Some((route_name, version)) = wrapper else {
-            return avro.accepts(input.schema()).then_some(input);
+            return Ok(avro.accepts(input.schema()).then_some(input));
         };
 
         let members = event.members.iter();
@@ -168,11 +183,11 @@ impl EventRouter {
         } else {
             UNUSED_NAME.into()
         };
-        Some(input.wrap(
+        Ok(Some(input.wrap(
             [name, route_name.as_str().into()],
             *version,
             members.collect(),
-        ))
+        )))
     }
 }
 

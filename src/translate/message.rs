@@ -12,7 +12,10 @@ use super::pipeline::Pipeline;
 use super::problem::{EventProblem, MessageProblem, TranslationFailure};
 use super::record::EncodedRecord;
 use super::row_encoder::RowEncoder;
-use crate::convert::{Column, Converter, Data, Expansion, ExpansionError, Field, Kind, Schema};
+use crate::convert::{
+    Column, Converter, Data, Expansion, ExpansionError, ExpansionFailure, ExpansionLimit, Field,
+    Kind, Schema,
+};
 use crate::model::{JsonPath, MatchError, NameFilter, Outbox};
 use crate::router::{
     self, ConnectRecord, MessageOptions, MissingColumn, Part, Place, RecordHeader, Selector,
@@ -41,6 +44,7 @@ pub(crate) struct MessageOutbox {
 struct MessageFields {
     /// Decodes the message content into the event's fields.
     decoder: Expansion,
+    limit: ExpansionLimit,
     router: router::RouterSettings,
 }
 
@@ -59,9 +63,10 @@ impl MessageOutbox {
             record: ConnectRecord::new(topic.into(), Part::NULL, value),
             fields: MessageFields {
                 decoder: config.decoder,
+                limit: config.expansion_limit,
                 router: config.router.clone(),
             },
-            router: EventRouter::new(&config.router, config.expansion),
+            router: EventRouter::new(&config.router, config.expansion, config.expansion_limit),
             pipeline: Pipeline::new(TransformChain::clone(&config.chain), &config.converters),
         })
     }
@@ -73,8 +78,20 @@ impl MessageOutbox {
 
     /// Returns the event ID for use in error messages, if the event has one.
     pub(crate) fn event_id(&self, message: &EventMessage<'_>) -> Option<String> {
-        let event = self.fields.decode(message).ok()?;
-        let (schema, data) = event.get(&self.fields.router.id_column)?;
+        let name = &self.fields.router.id_column;
+        let event = match self.fields.decode(message) {
+            Ok(event) => event,
+            Err(TranslationFailure::Record(_)) => return None,
+            // A message that is too large to decode still needs its ID, by which it can be skipped.
+            Err(_) => {
+                let id = JsonPath::new(vec![name.clone()])
+                    .find(message.content)
+                    .ok()??;
+                return id.to_text().ok()?.map(Cow::into_owned);
+            }
+        };
+
+        let (schema, data) = event.get(name)?;
         let mut id = Vec::new();
         let is_present = Converter::String.write(Some(schema), data, &mut id).ok()?;
         is_present.then(|| String::from_utf8_lossy(&id).into_owned())
@@ -264,12 +281,20 @@ impl MessageFields {
     }
 
     /// Decodes the message's content, which must be a JSON object.
-    fn decode(&self, message: &EventMessage<'_>) -> Result<DecodedEvent, MessageProblem> {
-        let decoded = self.decoder.decode(message.content);
-        let (schema, data) = decoded.map_err(MessageProblem::NoEvent)?;
+    fn decode(&self, message: &EventMessage<'_>) -> Result<DecodedEvent, TranslationFailure> {
+        let text = String::from_utf8_lossy(message.content);
+        let expanded = self.decoder.read(&text, self.limit);
+        let (schema, data) = match expanded.and_then(|expanded| expanded.to_tree(None)) {
+            Ok(tree) => tree,
+            Err(ExpansionFailure::Unsuitable(reason)) => {
+                return Err(MessageProblem::NoEvent(reason).into());
+            }
+            Err(ExpansionFailure::Oversized(error)) => return Err(error.into()),
+        };
+
         match (schema.kind, data) {
             (Kind::Struct(fields), Data::Struct(values)) => Ok(DecodedEvent { fields, values }),
-            _ => Err(MessageProblem::NoEvent(ExpansionError::NoStructure)),
+            _ => Err(MessageProblem::NoEvent(ExpansionError::NoStructure).into()),
         }
     }
 

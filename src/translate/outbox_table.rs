@@ -17,7 +17,9 @@ use super::numeric::{NumericColumn, partition, timestamp, validate_partition};
 use super::problem::{EventProblem, TableError, TableProblem, TranslateError};
 use super::routed_rows::RoutedRows;
 use super::shortcut::Shortcut;
-use crate::convert::{self, Column, Converter, Data, Encoder, Expansion, Field, Kind, Schema};
+use crate::convert::{
+    self, Column, Converter, Data, Encoder, Expansion, ExpansionLimit, Field, Kind, Schema,
+};
 use crate::model::{
     ChangeOptions, KeySource, Relation, Row, SourceTopics, TableFacts, TableName, TypeVariant,
     Value,
@@ -77,6 +79,7 @@ pub(crate) struct OutboxTableBuilder<'m> {
     pub(crate) converters: &'m convert::Options,
     pub(crate) avro: &'m AvroSerializers,
     pub(crate) expansion: Option<Expansion>,
+    pub(crate) expansion_limit: ExpansionLimit,
     pub(crate) chain: &'m Arc<TransformChain>,
     pub(crate) changes: &'m Arc<ChangeOptions>,
     /// The connector's `topic.prefix`.

@@ -49,6 +49,9 @@ impl PartWriter {
         let entries = &mut self.prepared;
         let prepared = match entries.get_mut(&address) {
             Some(prepared) => prepared,
+            None if schema.is_large() => {
+                return write_part((&self.converter, avro), (&**schema, data), arena);
+            }
             None => {
                 entries.retain(|_, entry| entry.schema.strong_count() > 0);
                 entries.entry(address).or_insert(PreparedSchema {

@@ -11,7 +11,8 @@ use super::selected::SelectedHeaders;
 use super::shortcut::Effect;
 use crate::convert::avro::{self, AvroError, Input};
 use crate::convert::{
-    Column, ConvertError, Converter, Data, Encoder, Expansion, Kind, Piece, Schema,
+    Column, ConvertError, Converter, Data, Encoder, Expanded, Expansion, ExpansionFailure,
+    ExpansionLimit, JsonWriter, Kind, Piece, Schema,
 };
 use crate::model::{Outbox, Properties, RateLimit, Row, TableName, Value};
 
@@ -36,6 +37,9 @@ struct PayloadProcessing {
     name: Arc<str>,
     tombstone_on_empty: bool,
     expansion: Option<Expansion>,
+    expansion_limit: ExpansionLimit,
+    /// Present if an expanded payload can be written without building its value.
+    json: Option<JsonWriter>,
     envelope: Option<Envelope>,
 }
 
@@ -51,6 +55,7 @@ pub(crate) struct PayloadOptions {
     pub(crate) name: Arc<str>,
     pub(crate) tombstone_on_empty: bool,
     pub(crate) expansion: Option<Expansion>,
+    pub(crate) expansion_limit: ExpansionLimit,
     pub(crate) envelope: Option<Envelope>,
 }
 
@@ -88,6 +93,7 @@ impl PayloadEncoder {
             name,
             tombstone_on_empty,
             expansion,
+            expansion_limit,
             envelope,
         } = options;
         let has_default = column.schema().default.is_some();
@@ -98,6 +104,8 @@ impl PayloadEncoder {
             name,
             tombstone_on_empty,
             expansion,
+            expansion_limit,
+            json: JsonWriter::new(converter),
             envelope,
         });
         Self {
@@ -114,7 +122,7 @@ impl PayloadEncoder {
         input: &PayloadInput<'_, '_, 'a>,
         state: &mut TranslationState,
         arena: &mut Vec<u8>,
-    ) -> Result<(Piece<'a>, bool), EventProblem> {
+    ) -> Result<(Piece<'a>, bool), TranslationFailure> {
         let payload = input.payload;
         let is_null = payload == Value::Null && !self.has_default;
         let Some(processing) = &self.processing else {
@@ -125,11 +133,20 @@ impl PayloadEncoder {
             return Ok((Piece::Null, true));
         }
 
-        let Some((schema, data)) = processing.build(input, state)? else {
+        if let Some(piece) = processing.write_expanded(input, state, arena)? {
+            return Ok((piece, false));
+        }
+        if processing.envelope.is_none() {
             return Ok((self.encoder.encode(payload, arena)?, is_null));
-        };
-        let piece = write(&processing.converter, (&schema, &data), arena)?;
-        Ok((piece, data.is_null()))
+        }
+
+        let column = &processing.column;
+        let value = (column.schema().clone(), read_or_default(column, payload)?);
+        let (schema, data) = processing.wrap(input, value, &mut state.names)?;
+        Ok((
+            write(&processing.converter, (&schema, &data), arena)?,
+            false,
+        ))
     }
 }
 
@@ -148,13 +165,16 @@ impl AvroPayload {
                 expansion,
                 fields,
                 avro.options(),
-            )?,
+            )?
+            .with_limit(options.expansion_limit),
             processing: PayloadProcessing {
                 converter: converter.clone(),
                 column,
                 name: options.name,
                 tombstone_on_empty: options.tombstone_on_empty,
                 expansion,
+                expansion_limit: options.expansion_limit,
+                json: None,
                 envelope: options.envelope,
             },
         })
@@ -222,28 +242,75 @@ impl AvroPayload {
 }
 
 impl PayloadProcessing {
-    /// Returns the record's value, or `None` if it is the column as it is.
-    fn build(
+    /// Writes the record's value with an expanded payload. Returns `None`, and writes nothing, if
+    /// expansion is disabled or the payload is to be sent as a string.
+    fn write_expanded(
         &self,
         input: &PayloadInput<'_, '_, '_>,
         state: &mut TranslationState,
-    ) -> Result<Option<(Schema, Data)>, EventProblem> {
-        let expanded = self.expand(input.table, input.payload, &mut state.expansion_warnings);
-        let mut value = match expanded {
-            Some(expanded) => expanded,
-            None if self.envelope.is_none() => return Ok(None),
-            None => (
-                self.column.schema().clone(),
-                read_or_default(&self.column, input.payload)?,
-            ),
+        arena: &mut Vec<u8>,
+    ) -> Result<Option<Piece<'static>>, TranslationFailure> {
+        let Some((expansion, text)) = self.expandable_text(input.payload) else {
+            return Ok(None);
         };
-        if let Some(envelope) = &self.envelope {
-            value = envelope.wrap(input.row, input.route, value, &mut state.names)?;
+        let outbox = || Outbox::Table(input.table.clone());
+        if self.column.schema().kind != Kind::String {
+            warn_expansion_failed(outbox, &"it is not a string", &mut state.expansion_warnings);
+            return Ok(None);
         }
-        Ok(Some(value))
+
+        let start = arena.len();
+        let written = (expansion.read(text, self.expansion_limit))
+            .map_err(WriteFailure::from)
+            .and_then(|expanded| self.convert(&expanded, input, &mut state.names, arena));
+
+        match written {
+            Ok(()) => Ok(Some(Piece::Arena(start..arena.len()))),
+            Err(WriteFailure::Event(problem)) => Err(problem.into()),
+            Err(WriteFailure::Expansion(ExpansionFailure::Oversized(error))) => Err(error.into()),
+            Err(WriteFailure::Expansion(ExpansionFailure::Unsuitable(reason))) => {
+                arena.truncate(start);
+                warn_expansion_failed(outbox, &reason, &mut state.expansion_warnings);
+                Ok(None)
+            }
+        }
     }
 
-    /// Like [`Self::build`], for a serialiser that selects its schema from the registry.
+    /// Appends an expanded payload, in its envelope if there is one.
+    fn convert(
+        &self,
+        expanded: &Expanded<'_>,
+        input: &PayloadInput<'_, '_, '_>,
+        names: &mut EnvelopeNames,
+        arena: &mut Vec<u8>,
+    ) -> Result<(), WriteFailure> {
+        let Some(json) = self.json else {
+            let (schema, data) = self.wrap(input, expanded.to_tree(Some(&self.name))?, names)?;
+            write(&self.converter, (&schema, &data), arena)?;
+            return Ok(());
+        };
+
+        let placeholder = (json.schema(expanded, &self.name)?, Data::Null);
+        let (schema, data) = self.wrap(input, placeholder, names)?;
+        let envelope = self.envelope.is_some().then_some(&data);
+        let converted = json.write(expanded, &schema, envelope, arena)?;
+        Ok(converted.map_err(EventProblem::from)?)
+    }
+
+    /// Puts a payload into its envelope, if there is one.
+    fn wrap(
+        &self,
+        input: &PayloadInput<'_, '_, '_>,
+        payload: (Schema, Data),
+        names: &mut EnvelopeNames,
+    ) -> Result<(Schema, Data), EventProblem> {
+        match &self.envelope {
+            Some(envelope) => envelope.wrap(input.row, input.route, payload, names),
+            None => Ok(payload),
+        }
+    }
+
+    /// Returns the record's value for a serialiser that selects its schema from the registry.
     fn build_avro_input(
         &self,
         input: &PayloadInput<'_, '_, '_>,
@@ -252,7 +319,7 @@ impl PayloadProcessing {
     ) -> Result<Input, TranslationFailure> {
         let mut value = Input::from_column(&self.column, input.payload)?;
         if let Some(expansion) = self.expansion {
-            value = value.expand(expansion, &self.name, is_exact);
+            value = value.expand((expansion, self.expansion_limit), &self.name, is_exact)?;
         }
         if let Some(envelope) = &self.envelope {
             let names = is_exact.then_some(names);
@@ -287,30 +354,32 @@ impl PayloadProcessing {
                 && matches!(self.column.read(text)?, Data::Text(text) if text.is_empty()))
     }
 
-    /// Returns the expanded payload, or `None` if expansion is disabled or fails.
-    fn expand(
-        &self,
-        table: &TableName,
-        payload: Value<'_>,
-        expansion_warnings: &mut RateLimit,
-    ) -> Option<(Schema, Data)> {
-        let expansion = self.expansion.as_ref()?;
-        let text = match (payload, &self.column.schema().default) {
-            (Value::Text(text), _) => std::str::from_utf8(text).ok()?,
-            (Value::Null, Some(Data::Text(default))) => default,
-            _ => return None,
-        };
+    /// Returns the payload's text if expansion is enabled.
+    fn expandable_text<'t>(&'t self, payload: Value<'t>) -> Option<(Expansion, &'t str)> {
+        let expansion = self.expansion?;
+        match (payload, &self.column.schema().default) {
+            (Value::Text(text), _) => Some((expansion, std::str::from_utf8(text).ok()?)),
+            (Value::Null, Some(Data::Text(default))) => Some((expansion, default)),
+            _ => None,
+        }
+    }
+}
 
-        let reason = if self.column.schema().kind == Kind::String {
-            match expansion.expand_named(&self.name, text) {
-                Ok(expanded_payload) => return Some(expanded_payload),
-                Err(reason) => reason.to_string(),
-            }
-        } else {
-            "it is not a string".to_owned()
-        };
-        warn_expansion_failed(|| Outbox::Table(table.clone()), &reason, expansion_warnings);
-        None
+/// The reason that an expanded payload was not written.
+enum WriteFailure {
+    Expansion(ExpansionFailure),
+    Event(EventProblem),
+}
+
+impl From<ExpansionFailure> for WriteFailure {
+    fn from(failure: ExpansionFailure) -> Self {
+        Self::Expansion(failure)
+    }
+}
+
+impl From<EventProblem> for WriteFailure {
+    fn from(problem: EventProblem) -> Self {
+        Self::Event(problem)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::avro::UnresolvedSchema;
 use crate::convert::avro::AvroError;
-use crate::convert::{ConvertError, ExpansionError, UnsupportedType};
+use crate::convert::{ConvertError, ExpansionError, OversizedPayload, UnsupportedType};
 use crate::model::{MatchError, RelationId, SchemaRejection, TableName};
 use crate::router::{PlanError, RouteError, SelectorError, TransformError};
 
@@ -43,8 +43,15 @@ impl From<AvroError> for TranslationFailure {
     fn from(error: AvroError) -> Self {
         match error {
             AvroError::Value(error) => error.into(),
+            AvroError::Oversized(error) => error.into(),
             error => Self::Schema(error.into()),
         }
+    }
+}
+
+impl From<OversizedPayload> for TranslationFailure {
+    fn from(error: OversizedPayload) -> Self {
+        Self::Transform(error.to_string())
     }
 }
 

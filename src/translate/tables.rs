@@ -282,6 +282,7 @@ impl EventTranslator {
             converters: &settings.converters,
             avro: &self.state.avro,
             expansion: settings.expansion,
+            expansion_limit: settings.expansion_limit,
             chain: &settings.chain,
             changes: &settings.changes,
             topic_prefix: &settings.topic_prefix,

@@ -1,5 +1,6 @@
 //! Tests for the records that the message options produce.
 
+mod expansion;
 mod metadata;
 mod paths;
 mod placeholders;
@@ -48,6 +49,7 @@ fn config([topic, key, value, headers]: [&str; 4]) -> TranslatorConfig<'static> 
         },
         avro: Default::default(),
         expansion: None,
+        expansion_limit: Default::default(),
         chain: Arc::default(),
         changes: Arc::default(),
         topic_prefix: "shop".to_owned(),

@@ -9,6 +9,8 @@ use crate::convert::{Kind, Schema};
 /// The cache is cleared when it would exceed this size.
 const MAX_CACHE_BYTES: usize = 2 * 1024 * 1024;
 const ENTRY_OVERHEAD_BYTES: usize = 64;
+/// A key's buffer is shrunk if a large payload has grown it beyond this size.
+const MAX_RETAINED_KEY_BYTES: usize = 64 * 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct DerivedSchemas {
@@ -24,6 +26,9 @@ impl DerivedSchemas {
 
     pub(super) fn insert(&mut self, key: &[u8], schema: Option<Arc<AvroSchema>>) {
         let size = ENTRY_OVERHEAD_BYTES + key.len() + schema.as_deref().map_or(0, AvroSchema::size);
+        if size > MAX_CACHE_BYTES {
+            return;
+        }
         if self.size + size > MAX_CACHE_BYTES {
             *self = Self::default();
         }
@@ -44,6 +49,11 @@ impl DerivedSchemas {
         self.insert(key, Some(Arc::clone(&schema)));
         Ok(schema)
     }
+}
+
+pub(super) fn clear_key(key: &mut Vec<u8>) {
+    key.clear();
+    key.shrink_to(MAX_RETAINED_KEY_BYTES);
 }
 
 /// Appends a key that is equal only for equal schemas.

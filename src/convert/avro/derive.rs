@@ -1,6 +1,7 @@
 //! Derives Avro types from Kafka Connect schemas (`AvroData.fromConnectSchema`).
 
 use std::collections::{HashMap, HashSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::Write as _;
 use std::rc::Rc;
 
@@ -63,7 +64,7 @@ pub(super) fn derive(
     let mut derivation = Derivation {
         options,
         records: HashMap::new(),
-        unnamed: Vec::new(),
+        unnamed: HashMap::new(),
         unnamed_count: 0,
     };
     derivation.derive(schema, Layout::root(schema, options.flavour))
@@ -76,8 +77,8 @@ struct Derivation<'s> {
     options: &'s AvroEncodingOptions,
     /// The records by full name. A record is absent while its fields are being derived.
     records: HashMap<String, Option<KnownRecord<'s>>>,
-    /// The records of unnamed structs. Structs with equal fields share a record.
-    unnamed: Vec<KnownRecord<'s>>,
+    /// The records of unnamed structs, by the hash of their fields. Equal fields share a record.
+    unnamed: HashMap<u64, Vec<KnownRecord<'s>>>,
     unnamed_count: usize,
 }
 
@@ -124,8 +125,8 @@ impl<'s> Derivation<'s> {
         let (namespace, name) = match &schema.name {
             Some(name) => split_record_name(name, self.options)
                 .ok_or_else(|| AvroError::RecordName(name.to_string()))?,
-            None => match self.unnamed.iter().find(|(known, _)| *known == fields) {
-                Some((_, record)) => return Ok(Rc::clone(record)),
+            None => match self.find_unnamed(fields) {
+                Some(record) => return Ok(record),
                 None => self.next_default_name(),
             },
         };
@@ -159,9 +160,16 @@ impl<'s> Derivation<'s> {
         let record = Rc::new(record);
         (self.records).insert(full_name, Some((fields, Rc::clone(&record))));
         if schema.name.is_none() {
-            self.unnamed.push((fields, Rc::clone(&record)));
+            let candidates = self.unnamed.entry(hash_fields(fields)).or_default();
+            candidates.push((fields, Rc::clone(&record)));
         }
         Ok(record)
+    }
+
+    fn find_unnamed(&self, fields: &[Field]) -> Option<Rc<DerivedRecord>> {
+        let candidates = self.unnamed.get(&hash_fields(fields))?;
+        let (_, record) = candidates.iter().find(|(known, _)| *known == fields)?;
+        Some(Rc::clone(record))
     }
 
     fn next_default_name(&mut self) -> (String, String) {
@@ -172,6 +180,15 @@ impl<'s> Derivation<'s> {
         };
         (DEFAULT_NAMESPACE.to_owned(), name)
     }
+}
+
+fn hash_fields(fields: &[Field]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for field in fields {
+        field.name.hash(&mut hasher);
+        field.schema.hash_into(&mut hasher);
+    }
+    hasher.finish()
 }
 
 fn hide_member_name(error: AvroError) -> AvroError {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::binary::{Layout, insert_length, or_default, push_bytes};
-use super::cache::{DerivedSchemas, push_schema_key};
+use super::cache::{DerivedSchemas, clear_key, push_schema_key};
 use super::{AvroEncodingOptions, AvroError, AvroSchema};
 use crate::convert::column::ValueParser;
 use crate::convert::{Column, ConvertError, Data, Schema, bytes};
@@ -142,7 +142,7 @@ impl DataEncoder {
     /// # Errors
     /// Returns an error if a name is not valid in Avro.
     pub(crate) fn derive(&mut self, schema: &Schema) -> Result<Arc<AvroSchema>, AvroError> {
-        self.key.clear();
+        clear_key(&mut self.key);
         push_schema_key(&mut self.key, schema);
         let derive = || AvroSchema::derive(schema, &self.options);
         self.cache.get_or_derive(&self.key, derive)

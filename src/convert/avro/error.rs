@@ -1,6 +1,6 @@
 //! Errors of Avro conversion.
 
-use crate::convert::ConvertError;
+use crate::convert::{ConvertError, OversizedPayload};
 use crate::model::ErrorClass;
 
 /// The reason that a value cannot be converted to or from Avro. Messages never include a value, or
@@ -9,6 +9,8 @@ use crate::model::ErrorClass;
 pub(crate) enum AvroError {
     #[error(transparent)]
     Value(#[from] ConvertError),
+    #[error("{0}")]
+    Oversized(OversizedPayload),
     #[error(
         "the value is NULL or NaN but the column is NOT NULL, which its Avro schema cannot represent; \
          drop the NOT NULL constraint until the row has been sent"
@@ -56,6 +58,7 @@ impl AvroError {
             Self::Value(error) => error.class(),
             Self::EnvelopeFieldName(_) | Self::InvalidSchema(_) => ErrorClass::Fatal,
             Self::NullInRequired
+            | Self::Oversized(_)
             | Self::RecordName(_)
             | Self::MemberName
             | Self::DuplicateName

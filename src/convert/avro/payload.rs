@@ -3,18 +3,21 @@
 use std::sync::Arc;
 
 use super::binary::{Layout, push_long};
-use super::cache::{DerivedSchemas, push_schema_key};
+use super::cache::{DerivedSchemas, clear_key, push_schema_key};
 use super::encoder::push_column;
+use super::expanded::AvroOutput;
 use super::names::valid_name;
 use super::shape::{Members, Scan, has_regular_names};
 use super::{AvroEncodingOptions, AvroError, AvroSchema, ColumnEncoder};
-use crate::convert::{Column, Data, Expansion, ExpansionError, Field, Kind, Schema};
+use crate::convert::{
+    Column, Data, Expansion, ExpansionError, ExpansionFailure, ExpansionLimit, Field, Kind, Schema,
+};
 use crate::model::{Row, Value};
 
 /// The name of an envelope's first field.
 pub(super) const PAYLOAD_FIELD: &str = "payload";
-/// The key buffer is freed if a large payload has grown it beyond this size.
-const MAX_RETAINED_KEY_BYTES: usize = 64 * 1024;
+/// A longer payload does not add its shape to the cache, because that check lists all its members.
+const MAX_CHECKED_SHAPE_BYTES: usize = 128 * 1024;
 
 /// The tags that keep the three kinds of cache key apart.
 const UNEXPANDED_KEY: u8 = 0;
@@ -58,6 +61,7 @@ struct Format {
     column_name: Box<str>,
     unexpanded: ColumnEncoder,
     expansion: Option<Expansion>,
+    limit: ExpansionLimit,
     envelope: Option<Vec<EnvelopeColumn>>,
     /// The layout of an expanded payload.
     layout: Layout,
@@ -92,6 +96,7 @@ impl AvroPayloadEncoder {
             column_name: column_name.into(),
             unexpanded: ColumnEncoder::new(column, options)?,
             expansion: expansion.filter(|_| column.schema().kind == Kind::String),
+            limit: ExpansionLimit::default(),
             layout: match envelope {
                 Some(_) => Layout::nested(&expanded),
                 None => Layout::root(&expanded, options.flavour),
@@ -103,6 +108,12 @@ impl AvroPayloadEncoder {
             cache: DerivedSchemas::default(),
             key: Vec::new(),
         })
+    }
+
+    #[must_use]
+    pub(crate) fn with_limit(mut self, limit: ExpansionLimit) -> Self {
+        self.format.limit = limit;
+        self
     }
 
     /// Appends the body of a record's value.
@@ -220,6 +231,9 @@ impl Expander<'_, '_> {
         mut self,
         out: &mut Vec<u8>,
     ) -> Result<Result<Arc<AvroSchema>, ExpansionError>, AvroError> {
+        let limit = self.format.limit;
+        (limit.check(self.text.as_bytes())).map_err(AvroError::Oversized)?;
+
         let start = out.len();
         let is_regular = self.scan(out, None);
         let cached = is_regular.then(|| self.cache.get(self.key)).flatten();
@@ -228,17 +242,26 @@ impl Expander<'_, '_> {
         }
         let is_new_shape = is_regular && cached.is_none();
         out.truncate(start);
-        let (payload, data) =
-            match (self.expansion).expand_named(&self.format.column_name, self.text) {
-                Ok(expanded) => expanded,
-                Err(reason) => return Ok(Err(reason)),
-            };
-        self.format.layout.push_data(out, &payload, &data)?;
+
+        let mut output = AvroOutput::new(out, self.format.layout);
+        let written = self.expansion.read(self.text, limit).and_then(|expanded| {
+            let schema = expanded.to_schema(&self.format.column_name)?;
+            expanded.write_to(&mut output)?;
+            Ok(schema)
+        });
+        let payload = match written {
+            Ok(schema) => schema,
+            // The schema is returned only if all values are suitable, so nothing has been appended.
+            Err(ExpansionFailure::Unsuitable(reason)) => return Ok(Err(reason)),
+            Err(ExpansionFailure::Oversized(error)) => return Err(AvroError::Oversized(error)),
+        };
+        output.finish()?;
+
         start_key(self.key, self.identity.version, SCHEMA_KEY);
         push_schema_key(self.key, &payload);
         let derive = || self.format.derive(&payload, self.identity);
         let schema = self.cache.get_or_derive(self.key, derive)?;
-        if is_new_shape {
+        if is_new_shape && self.text.len() <= MAX_CHECKED_SHAPE_BYTES {
             self.remember_shape(out.get(start..).unwrap_or_default(), &schema);
         }
         Ok(Ok(schema))
@@ -270,8 +293,7 @@ impl Expander<'_, '_> {
 }
 
 fn start_key(key: &mut Vec<u8>, version: Option<i32>, tag: u8) {
-    key.clear();
-    key.shrink_to(MAX_RETAINED_KEY_BYTES);
+    clear_key(key);
     push_long(key, version.map_or(i64::MIN, i64::from));
     key.push(tag);
 }

@@ -2,7 +2,7 @@
 //!
 //! The scan also yields the object's shape: its member names and types. Objects with the same
 //! shape have the same schema. The scan handles only regular input, and leaves everything else,
-//! including all errors, to [`Expansion::expand_named`].
+//! including all errors, to [`Expansion::read`].
 
 use std::collections::HashSet;
 use std::ops::Range;

@@ -30,7 +30,7 @@ fn record(name: &str, fields: &str) -> String {
 /// Returns an expanded payload for a selected schema.
 fn payload(json: &str) -> Input {
     let input = Input::from_data(Column::json().schema(), json.into());
-    input.expand(Expansion::default(), "payload", false)
+    input.expand(Default::default(), "payload", false).unwrap()
 }
 
 fn expanding_encoder(expansion: Expansion, options: &AvroEncodingOptions) -> AvroPayloadEncoder {

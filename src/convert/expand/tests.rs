@@ -1,6 +1,11 @@
 //! Tests for JSON payload expansion.
 
+mod comparison;
+pub(super) mod cost;
+mod reference;
+
 use proptest::prelude::*;
+use serde_json::Value;
 
 use super::*;
 use crate::convert::{Converter, DecimalFormat};

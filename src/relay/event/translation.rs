@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::config::{ContextHeaders, PostgresSettings, Settings};
+use crate::convert::ExpansionLimit;
 use crate::relay::error::Failure;
 use crate::source::SourceOrigin;
 use crate::source::poll::interface::PollSource;
@@ -65,6 +66,7 @@ fn build_rules<'c>(
         converters: config.convert.clone(),
         avro: config.avro.clone(),
         expansion: config.expansion,
+        expansion_limit: ExpansionLimit::for_records(config.sink.configured_size_limit()),
         changes: Arc::clone(&config.changes),
         chain: Arc::clone(&config.transforms),
         topic_prefix: config.topic_prefix.clone(),

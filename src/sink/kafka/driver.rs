@@ -96,6 +96,10 @@ impl SinkDriver for KafkaOptions {
         super::fetch_record_size_limit(self, topic).await
     }
 
+    fn configured_size_limit(&self) -> Option<usize> {
+        Some(settings::max_message_bytes(&settings::client_config(self)))
+    }
+
     fn explain_size(&self, record: &Record<'_>, limit: DestinationLimit) -> Option<String> {
         size::explain(self, record, limit)
     }

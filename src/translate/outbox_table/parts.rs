@@ -65,7 +65,7 @@ impl OutboxTableBuilder<'_> {
                 ChangeRecords::empty(&topic, source)
             },
             fields: self.row_fields((relation, facts), plan, payload)?,
-            router: EventRouter::new(self.router.settings(), self.expansion),
+            router: EventRouter::new(self.router.settings(), self.expansion, self.expansion_limit),
             pipeline: Pipeline::new(chain, self.converters),
         })))
     }
@@ -196,6 +196,7 @@ impl OutboxTableBuilder<'_> {
             name,
             tombstone_on_empty: self.router.settings().tombstone_on_empty,
             expansion: self.expansion,
+            expansion_limit: self.expansion_limit,
             envelope,
         };
 

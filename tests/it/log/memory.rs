@@ -1,6 +1,7 @@
 //! Memory use is bounded regardless of transaction size and broker speed (rule R5).
 
 mod budget;
+mod expansion;
 mod stored_rows;
 
 use std::sync::Arc;

@@ -8,7 +8,10 @@ use super::datum::{Datum, Document, Member, Object, ObjectKind};
 use crate::convert::avro::binary::or_default;
 use crate::convert::avro::payload::PAYLOAD_FIELD;
 use crate::convert::avro::{AvroEncodingOptions, AvroError};
-use crate::convert::{Column, ConvertError, Data, Expansion, Field, FieldNames, Kind, Schema};
+use crate::convert::{
+    Column, ConvertError, Data, Expansion, ExpansionFailure, ExpansionLimit, Field, FieldNames,
+    Kind, OversizedPayload, Schema,
+};
 use crate::model::{SchemaMetadata, Value};
 
 /// A key or value with everything that the application wrote. Unlike expanded [`Data`], it keeps
@@ -77,23 +80,38 @@ impl Input {
     }
 
     /// Treats a string as the expanded payload of the column or field `name`.
-    #[must_use]
-    pub(crate) fn expand(self, expansion: Expansion, name: &str, needs_exact_schema: bool) -> Self {
-        match self.content {
-            Content::Data(Data::Text(text)) if text.starts_with('{') => {
-                let exact = needs_exact_schema.then(|| expansion.expand_named(name, &text).ok());
-                let exact = exact.flatten().map(|(schema, _)| schema);
-                Self {
-                    is_schema_exact: exact.is_some(),
-                    schema: exact.unwrap_or_else(|| Schema {
-                        name: Some(name.into()),
-                        ..Schema::optional(Kind::Struct([].into()))
-                    }),
-                    content: Content::Payload(text, expansion.field_names),
-                }
-            }
-            content => Self { content, ..self },
-        }
+    ///
+    /// # Errors
+    /// Fails if the payload exceeds the limit.
+    pub(crate) fn expand(
+        self,
+        (expansion, limit): (Expansion, ExpansionLimit),
+        name: &str,
+        needs_exact_schema: bool,
+    ) -> Result<Self, OversizedPayload> {
+        let text = match self.content {
+            Content::Data(Data::Text(text)) if text.starts_with('{') => text,
+            content => return Ok(Self { content, ..self }),
+        };
+        limit.check(text.as_bytes())?;
+
+        let infer = || -> Result<Schema, ExpansionFailure> {
+            expansion.read(&text, limit)?.to_schema(name)
+        };
+        let exact = match needs_exact_schema.then(infer) {
+            Some(Ok(schema)) => Some(schema),
+            Some(Err(ExpansionFailure::Oversized(error))) => return Err(error),
+            Some(Err(ExpansionFailure::Unsuitable(_))) | None => None,
+        };
+
+        Ok(Self {
+            is_schema_exact: exact.is_some(),
+            schema: exact.unwrap_or_else(|| Schema {
+                name: Some(name.into()),
+                ..Schema::optional(Kind::Struct([].into()))
+            }),
+            content: Content::Payload(text, expansion.field_names),
+        })
     }
 
     /// Wraps a payload in an envelope. `route_name` is the name for this event's route, which the

@@ -275,7 +275,9 @@ fn aliases_and_adjusted_names_keep_their_values() {
     let json = Input::from_data(Column::json().schema(), r#"{"a-b":2,"old":1}"#.into());
     assert_eq!(
         write(
-            &json.expand(expansion, "payload", false),
+            &json
+                .expand((expansion, Default::default()), "payload", false)
+                .unwrap(),
             &record("R", fields)
         ),
         Ok((r#"{"new":1,"a_b":2}"#.to_owned(), 0, 0))
@@ -472,7 +474,7 @@ fn strict_check_and_obstacles_agree() {
     let long = r#"{"name":"a","type":["null","long"]}"#;
     let lacking = r#"{"name":"a","type":["null","int"]},{"name":"b","type":["null","int"]}"#;
     let json = Input::from_data(Column::json().schema(), r#"{"a":1}"#.into());
-    let input = json.expand(Expansion::default(), "payload", true);
+    let input = json.expand(Default::default(), "payload", true).unwrap();
     let own = AvroSchema::derive(input.schema(), &options).unwrap();
     for (text, expected_path, has_obstacle) in [
         (nullable("shop.payload", long), None, false),

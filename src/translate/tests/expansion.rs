@@ -1,0 +1,69 @@
+//! Tests that the shortcut and the chain expand alike, and refuse the same payloads.
+
+use super::*;
+
+fn expanding(schemas: bool, placements: &str) -> TranslatorConfig<'static> {
+    let mut config = config(["orders", "id", "content", ""]);
+    config.router.placements = parse_placements(placements).unwrap();
+    config.converters.value = Converter::Json {
+        schemas,
+        decimal: DecimalFormat::Base64,
+        replace_nulls: true,
+    };
+    config.expansion = Some(Expansion::default());
+    config.expansion_limit = ExpansionLimit::for_records(Some(1 << 20));
+    config
+}
+
+fn refusal(translator: &mut EventTranslator, event: &Event<'_>) -> String {
+    match translator.translate(event, Position::outside_wal()) {
+        Err(TranslationFailure::Transform(message)) => message,
+        _ => panic!("the event should be refused"),
+    }
+}
+
+#[test]
+fn direct_json_equals_the_converted_value() {
+    for schemas in [false, true] {
+        for placements in ["kind:header", "kind:envelope,id:envelope:number"] {
+            for content in [
+                CONTENT,
+                r#"{"a":[{"b":1},{"c":2}]}"#,
+                r#"{"a":[{"b":1},{"b":"x"}]}"#,
+                "text",
+            ] {
+                // This compares the two paths.
+                record(expanding(schemas, placements), content);
+            }
+        }
+    }
+}
+
+#[test]
+fn oversized_payload_is_refused_on_both_paths() {
+    let long = format!(r#"{{"secret":"{}"}}"#, "x".repeat(9 << 20));
+    let objects = (0..3000).map(|number| format!(r#"{{"secret{number}":1}}"#));
+    let disjoint = format!(r#"{{"a":[{}]}}"#, Vec::from_iter(objects).join(","));
+
+    for mut translator in paths::both_paths(expanding(false, "kind:header")) {
+        for content in [&long, &disjoint] {
+            let message = refusal(&mut translator, &row(Some(content)));
+            assert!(message.contains("too large to expand") && !message.contains("secret"));
+        }
+        assert!(describe(&mut translator, &row(Some(r#"{"a": 1}"#))).contains(r#"|{"a":1}|"#));
+    }
+}
+
+#[test]
+fn oversized_message_is_refused_and_keeps_its_id() {
+    let content = format!(r#"{{"id":"e-1","content":"{}"}}"#, "x".repeat(9 << 20));
+    let message = || EventMessage {
+        prefix: "outbox",
+        content: content.as_bytes(),
+    };
+    let mut translator = translator(expanding(false, "kind:header"));
+
+    assert!(refusal(&mut translator, &Event::Message(message())).contains("too large to expand"));
+    let id = translator.messages.as_ref().unwrap().event_id(&message());
+    assert_eq!(id.as_deref(), Some("e-1"));
+}
