@@ -42,6 +42,8 @@ pub enum Format {
     Avro,
     /// Avro in which the payload is expanded into a record.
     ExpandedAvro,
+    /// JsonConverter without schemas, with an expanded payload.
+    ExpandedJson,
     /// Debezium's change envelope, as JSON without schemas.
     Envelope,
     /// The envelope with its schema in each record, which is Kafka Connect's default.
@@ -52,11 +54,14 @@ pub enum Format {
 
 impl Format {
     pub fn has_router(self) -> bool {
-        matches!(self, Self::Text | Self::Avro | Self::ExpandedAvro)
+        matches!(
+            self,
+            Self::Text | Self::Avro | Self::ExpandedAvro | Self::ExpandedJson
+        )
     }
 }
 
-pub const SHAPES: [BacklogShape; 14] = [
+pub const SHAPES: [BacklogShape; 15] = [
     shape("single", "1 per transaction", 500_000, "300", 1, 0),
     shape("fifty", "50 per transaction", 1_000_000, "300", 50, 0),
     shape("million", "1 transaction", 1_000_000, "300", 0, 0),
@@ -66,6 +71,17 @@ pub const SHAPES: [BacklogShape; 14] = [
     shape("single-5m", "1 per transaction", 5_000_000, "300", 1, 0),
     spread("topics-50", "1 per transaction, 50 topics", 50),
     spread("topics-500", "1 per transaction, 500 topics", 500),
+    BacklogShape {
+        format: Format::ExpandedJson,
+        ..shape(
+            "expanded",
+            "1 per transaction, expanded JSON",
+            500_000,
+            "400",
+            1,
+            0,
+        )
+    },
     formatted("avro", "1 per transaction, Avro", Format::Avro),
     formatted(
         "avro-expanded",

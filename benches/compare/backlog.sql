@@ -12,7 +12,7 @@ CREATE TABLE outbox (
 );
 CREATE PUBLICATION bench FOR TABLE outbox;
 
--- Blocks of order lines that make payloads of about 270 bytes, 1 KB and 9.5 KB.
+-- Blocks of order lines that make payloads of about 270 bytes, 1 KB, 9.5 KB and 400 bytes.
 CREATE TABLE blocks (size text, n int, lines text, PRIMARY KEY (size, n));
 SELECT setseed(0.42);
 INSERT INTO blocks
@@ -21,7 +21,7 @@ SELECT size, n, (
         10000 + (random() * 89999)::int, 1 + (random() * 8)::int, (random() * 400)::int, 10 + (random() * 89)::int,
         (ARRAY['Wireless Mouse', 'Desk Lamp', 'USB-C Cable', 'Notebook A5'])[1 + (n + line) % 4]), ', ')
     FROM generate_series(1, count) AS line)
-FROM (VALUES ('300', 2), ('1k', 12), ('10k', 136)) AS sizes (size, count), generate_series(0, 511) AS n;
+FROM (VALUES ('300', 2), ('1k', 12), ('10k', 136), ('400', 4)) AS sizes (size, count), generate_series(0, 511) AS n;
 
 CREATE FUNCTION kind(i bigint) RETURNS text LANGUAGE sql IMMUTABLE AS $$
     SELECT (ARRAY['order', 'payment', 'invoice', 'shipment', 'customer', 'claim', 'policy', 'stock'])[1 + i % 8]

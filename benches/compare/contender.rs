@@ -119,7 +119,7 @@ impl RelaySpec<'_> {
         match self.format {
             Format::Envelope | Format::EnvelopeWithSchemas => format!("topic.prefix={prefix}\n"),
             Format::FlatRow => format!("topic.prefix={prefix}\n{UNWRAP}"),
-            Format::Text | Format::Avro | Format::ExpandedAvro => format!(
+            Format::Text | Format::Avro | Format::ExpandedAvro | Format::ExpandedJson => format!(
                 "topic.prefix=bench\n{ROUTER}\
                  transforms.outbox.route.topic.replacement={prefix}.${{routedByValue}}\n"
             ),
@@ -133,7 +133,7 @@ impl RelaySpec<'_> {
                 "key.converter={STRING_CONVERTER}\nvalue.converter={STRING_CONVERTER}\n"
             );
         }
-        if !self.format.has_router() {
+        if self.format == Format::ExpandedJson || !self.format.has_router() {
             let has_schemas = self.format == Format::EnvelopeWithSchemas;
             return format!(
                 "key.converter={JSON_CONVERTER}\nkey.converter.schemas.enable={has_schemas}\n\
@@ -229,7 +229,7 @@ table.include.list=public.outbox
             spec.other_source.as_ref().unwrap_or(&postgres),
             spec.routing(),
         );
-        if spec.format == Format::ExpandedAvro {
+        if matches!(spec.format, Format::ExpandedAvro | Format::ExpandedJson) {
             text += "transforms.outbox.table.expand.json.payload=true\n";
         }
         if self.contender != Contender::DebeziumDefault {

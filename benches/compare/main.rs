@@ -79,8 +79,8 @@ struct BenchOptions {
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Backlogs to drain: single, fifty, million, 1k, 10k, foreign, single-5m, topics-50, topics-500,
-    /// avro, avro-expanded, envelope, envelope-schemas, flat; for rabbitmq: keys, hot-key; for mysql:
-    /// single, single-5m, million, xa, small, tenants-30, tenants-300, large-row. Default: all.
+    /// expanded, avro, avro-expanded, envelope, envelope-schemas, flat; for rabbitmq: keys, hot-key; for
+    /// mysql: single, single-5m, million, xa, small, tenants-30, tenants-300, large-row. Default: all.
     #[arg(long, value_delimiter = ',')]
     backlog: Vec<String>,
     /// Rates at which to measure latency, in events per second. Default: 100, 1000 and, except for
