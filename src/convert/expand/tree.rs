@@ -12,8 +12,12 @@ impl Expanded<'_> {
     /// # Errors
     /// Fails if a value does not have the type of its field, or the schema would be too large.
     pub(crate) fn to_schema(&self, name: &str) -> Result<Schema, ExpansionFailure> {
-        if self.count_values()? > self.limit.bytes(Measure::Output) {
+        let counts = self.count_values()?;
+        if counts.values > self.limit.bytes(Measure::Output) {
             return Err(self.limit.exceeded(Measure::Output).into());
+        }
+        if counts.name_bytes > self.limit.bytes(Measure::Tree) {
+            return Err(self.limit.exceeded(Measure::Tree).into());
         }
         if self.measure_schema(ROOT_SHAPE, Some(name.len())) > self.limit.bytes(Measure::Schema) {
             return Err(self.limit.exceeded(Measure::Schema).into());
@@ -23,7 +27,9 @@ impl Expanded<'_> {
 
     /// Like [`Self::to_schema`], with the value.
     pub(crate) fn to_tree(&self, name: Option<&str>) -> Result<(Schema, Data), ExpansionFailure> {
-        let value_bytes = self.count_values()?.saturating_mul(size_of::<Data>());
+        let counts = self.count_values()?;
+        let value_bytes = counts.values.saturating_mul(size_of::<Data>());
+        let value_bytes = value_bytes.saturating_add(counts.name_bytes);
         let schema_bytes = self.measure_schema(ROOT_SHAPE, name.map(str::len));
         if value_bytes.saturating_add(schema_bytes) > self.limit.bytes(Measure::Tree) {
             return Err(self.limit.exceeded(Measure::Tree).into());

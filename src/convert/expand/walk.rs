@@ -51,12 +51,12 @@ impl Expanded<'_> {
         }
     }
 
-    /// Checks the values' types, and returns their number. Stops at more than a record could hold.
-    pub(super) fn count_values(&self) -> Result<usize, ExpansionError> {
-        let mut counter = ValueCounter(0);
+    /// Checks the values' types, and counts them. Stops at more than a record could hold.
+    pub(super) fn count_values(&self) -> Result<ValueCounter, ExpansionError> {
+        let mut counter = ValueCounter::default();
         match self.walk(&mut counter, self.limit.bytes(Measure::Output)) {
             Err(Interruption::Unsuitable(reason)) => Err(reason),
-            Ok(()) | Err(Interruption::Full) => Ok(counter.0),
+            Ok(()) | Err(Interruption::Full) => Ok(counter),
         }
     }
 
@@ -170,34 +170,45 @@ impl From<ExpansionError> for Interruption {
     }
 }
 
-struct ValueCounter(usize);
+/// The size of an expanded value.
+#[derive(Default)]
+pub(super) struct ValueCounter {
+    pub(super) values: usize,
+    /// The length of each field's name, once for every value. JSON, and Avro when it is read back for
+    /// an audit, repeat the names like that.
+    pub(super) name_bytes: usize,
+}
 
 impl Output for ValueCounter {
     fn size(&self) -> usize {
-        self.0
+        self.values
     }
 
     fn push_null(&mut self, _: bool) {
-        self.0 += 1;
+        self.values += 1;
     }
 
     fn push_boolean(&mut self, _: bool) {
-        self.0 += 1;
+        self.values += 1;
     }
 
     fn push_number(&mut self, _: JsonNumber, _: &str) {
-        self.0 += 1;
+        self.values += 1;
     }
 
     fn push_string(&mut self, _: &str) {
-        self.0 += 1;
+        self.values += 1;
     }
 
     fn start_array(&mut self, _: usize) {
-        self.0 += 1;
+        self.values += 1;
     }
 
     fn start_struct(&mut self, _: usize, _: bool) {
-        self.0 += 1;
+        self.values += 1;
+    }
+
+    fn start_field(&mut self, _: usize, name: &str) {
+        self.name_bytes = self.name_bytes.saturating_add(name.len());
     }
 }

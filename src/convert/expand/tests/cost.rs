@@ -144,6 +144,20 @@ fn quadratic_form_is_refused_after_bounded_work() {
 }
 
 #[test]
+fn long_name_counts_for_every_element_of_a_tree() {
+    let text = format!(
+        r#"{{"a":[{{"{}":1}}{}]}}"#,
+        "n".repeat(100_000),
+        ",{}".repeat(1000)
+    );
+    let expanded = Expansion::default().read(&text, KAFKA_DEFAULT).unwrap();
+
+    let is_oversized = |failure| matches!(failure, Some(ExpansionFailure::Oversized(_)));
+    assert!(is_oversized(expanded.to_tree(None).err()));
+    assert!(is_oversized(expanded.to_schema("payload").err()));
+}
+
+#[test]
 fn long_paths_count_only_if_the_schema_is_built() {
     with_large_stack(|| {
         let level = format!(r#"{{"{}":"#, "n".repeat(500));
