@@ -31,6 +31,7 @@ mod registrar;
 mod runbooks;
 mod skips;
 mod slot_watch;
+mod standing;
 mod status_summary;
 #[cfg(test)]
 mod testing;
@@ -64,6 +65,7 @@ pub(crate) use traces::{
 pub(crate) use blockers::BlockerView;
 pub(crate) use progress::AttemptStage;
 pub(crate) use skips::{SKIP_TIMEOUT, SkipOrder, SkipRefusal};
+pub(crate) use standing::Standing;
 pub(crate) use verdict::ProblemView;
 pub(crate) use worker_status::WorkerStatus;
 

@@ -22,6 +22,7 @@ mod producer;
 pub(crate) mod queued;
 pub(crate) mod rabbitmq;
 mod records;
+mod replica_group;
 mod reports;
 pub(crate) mod servicebus;
 mod size_limits;
@@ -49,6 +50,7 @@ pub(crate) use records::{
     Offsets, PartitionState, ReadLimits, RecordRange, RecordSource, RecordStore, StoredRecord,
     TopicReader, TopicState, Visitor,
 };
+pub(crate) use replica_group::{GroupView, ReplicaGroup};
 pub(crate) use reports::RouteRefusal;
 pub use reports::{DeliveryReport, Reports};
 pub use servicebus::{

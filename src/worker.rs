@@ -3,13 +3,15 @@
 //! - `records` reads and writes Connect's record formats, `store` follows the topic, and `retention`
 //!   checks that it keeps its records.
 //! - `plan` decides which connectors run, `fleet` applies that, and `member` runs one.
+//! - `sharing` leaves connectors to the replicas that `preference` selects.
 //! - `requests` turns the REST API's requests into records.
 //! - `idle_slots` watches the slots of stopped, refused and deleted connectors.
 //! - `offsets` lets Kafka Connect take the connectors back.
 //! - `host` has all I/O apart from the config topic, so that tests can replace it.
 //!
-//! There is no leader. Every replica applies the topic's records in order, and runs every connector.
-//! As with files, the source decides which replica delivers and which stands by.
+//! There is no leader. Every replica applies the topic's records in order, and runs every connector
+//! that it does not leave to another. As with files, the source decides which replica delivers and
+//! which stands by.
 
 mod fleet;
 mod host;
@@ -17,9 +19,11 @@ mod idle_slots;
 mod member;
 mod offsets;
 mod plan;
+mod preference;
 mod records;
 mod requests;
 mod retention;
+mod sharing;
 mod store;
 #[cfg(test)]
 mod tests;

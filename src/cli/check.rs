@@ -102,16 +102,21 @@ impl CheckArgs {
         }
     }
 
-    /// Reports a worker's config topic that cannot store or keep its connectors. Listing them reports any failure.
+    /// Reports a worker's config topic that cannot store or keep its connectors, and its replicas' group.
+    /// Listing the connectors reports any failure.
     fn check_config_topic(&self) -> Severity {
         let worker = self
             .sources
             .sole_worker()
             .filter(|_| self.connectors.is_empty());
         let check = async {
-            let topic = worker?.settings.topic;
+            let settings = worker?.settings;
+            let topic = settings.topic;
             let mut findings = Vec::from_iter(topic.check_retention().await.ok()?);
             findings.extend(topic.check_write().await);
+            if let Some(replicas) = settings.replicas {
+                findings.push(replicas.check().await);
+            }
             Some(findings)
         };
         let findings = block_on(check).ok().flatten().unwrap_or_default();

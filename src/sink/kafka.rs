@@ -30,6 +30,7 @@ mod producer;
 mod ranges;
 mod read;
 mod remedies;
+mod replica_group;
 mod retention;
 mod settings;
 #[cfg(test)]
@@ -62,6 +63,7 @@ pub use partitions::partition_of;
 pub use probe::KafkaProbe;
 pub(crate) use producer::OrderedProducer;
 pub use ranges::{SettingValidity, validate_setting};
+pub(crate) use replica_group::KafkaReplicaGroup;
 pub(crate) use settings::TRANSACTION_PROPERTIES;
 
 type KafkaProducer = BaseProducer<DeliveryContext, OrderedPartitioner>;

@@ -6,6 +6,7 @@ use super::idle_slots::AbandonedSlots;
 use super::member::{Launcher, Member, Task};
 use super::offsets::Offsets;
 use super::plan::{self, Candidate, Mode};
+use super::sharing::Sharing;
 use super::store::{Restarts, StoredConnector};
 use crate::config::Connector;
 use crate::driver;
@@ -19,6 +20,7 @@ pub(super) struct Fleet {
     /// The reserved names that are also in the topic, and have been logged.
     shadowed: BTreeSet<String>,
     abandoned: AbandonedSlots,
+    sharing: Option<Sharing>,
     pub(super) offsets: Offsets,
 }
 
@@ -46,6 +48,7 @@ impl Fleet {
             members,
             shadowed: BTreeSet::new(),
             abandoned: AbandonedSlots::new(&launcher.host, &launcher.monitor),
+            sharing: launcher.config.settings.replicas.clone().map(Sharing::new),
             offsets: Offsets::default(),
             launcher,
         }
@@ -89,11 +92,18 @@ impl Fleet {
                 );
             }
         }
-        let modes = self.plan(stored, obstacle.is_none());
+        let mut modes = self.plan(stored, obstacle.is_none());
+        if let Some(sharing) = &mut self.sharing {
+            sharing.divide(&self.members, &mut modes, obstacle.is_none());
+        }
+
         let mut ending = Vec::new();
         for (name, member) in &self.members {
             let is_ending = |task: &&Task| task.is_outdated || modes.get(name) != Some(&task.mode);
             let task = member.task.as_ref().filter(is_ending);
+            if member.is_running() && modes.get(name) == Some(&Mode::Elsewhere) {
+                self.offsets.on_handover();
+            }
             ending.extend(
                 task.inspect(|it| it.stop.cancel())
                     .map(|it| it.finished.clone()),
@@ -215,6 +225,10 @@ impl Fleet {
 
     /// Waits until all connectors have stopped, after a shutdown has been requested.
     pub(super) async fn join(&mut self) {
+        // The other replicas get ready while the connectors are stopping.
+        if let Some(sharing) = &self.sharing {
+            sharing.leave().await;
+        }
         for task in self.members.values().filter_map(|it| it.task.as_ref()) {
             task.finished.cancelled().await;
         }

@@ -13,7 +13,7 @@ use super::store::Restarts;
 use crate::config::{ConfigErrors, Connector, WorkerConfig, mask_secrets, reduce_to_slot};
 use crate::driver;
 use crate::model::{Cause, Lsn, Problem, SubmittedConfig, TargetState};
-use crate::ops::{ConnectorInfo, ConnectorStatus, IdleState, Monitor, Registration};
+use crate::ops::{ConnectorInfo, ConnectorStatus, IdleState, Monitor, Registration, Standing};
 
 /// A callback that adds a connector to the monitor.
 pub(crate) type StatusFactory = Box<dyn Fn(&Connector) -> ConnectorStatus + Send + Sync>;
@@ -68,6 +68,11 @@ impl Member {
     pub(super) fn is_running(&self) -> bool {
         let task = self.task.as_ref();
         task.is_some_and(|task| task.mode == Mode::Run && !task.is_outdated)
+    }
+
+    pub(super) fn standing(&self) -> Standing {
+        let task = self.task.as_ref().filter(|_| self.is_running());
+        task.map_or(Standing::Unable, |task| task.status.standing())
     }
 
     pub(super) fn is_restart_requested(&self, restarts: Restarts) -> bool {
@@ -149,6 +154,15 @@ impl Launcher {
         let Some(task) = &member.task else { return };
         match (&task.mode, obstacle) {
             (Mode::Run, _) => task.status.request_pause(is_paused),
+            (Mode::Elsewhere | Mode::Reserved, _) if member.target == TargetState::Paused => {
+                task.status.set_paused();
+            }
+            (Mode::Elsewhere, _) => {
+                let detail = "another replica of the worker runs the connector";
+                task.status
+                    .report_standby(Problem::new(Cause::Standby, detail));
+            }
+            (Mode::Reserved, _) => task.status.set_starting(),
             (Mode::Held, Some(obstacle)) if obstacle.cause == Cause::SourceInUse => {
                 task.status
                     .report_standby(Problem::new(Cause::Standby, &obstacle.detail));
@@ -192,7 +206,10 @@ impl Launcher {
                 ..ConnectorInfo::named(name)
             }),
         };
-        let previous = member.task.as_ref().filter(|task| !task.is_outdated);
+        // Another replica moves the position of a connector that is left to it.
+        let is_left = matches!(mode, Mode::Elsewhere | Mode::Reserved);
+        let previous = member.task.as_ref();
+        let previous = previous.filter(|task| !task.is_outdated && !is_left);
         status.set_registration(match (&mode, member.version) {
             (_, None) => Registration::File(member.submitted.clone()),
             (mode, Some(_)) => Registration::Stored {
@@ -247,7 +264,7 @@ fn slot_name(config: &Connector) -> Option<String> {
 fn describe(mode: &Mode, status: &ConnectorStatus) -> Option<IdleState> {
     let connector = status.name();
     match mode {
-        Mode::Run => None,
+        Mode::Run | Mode::Elsewhere | Mode::Reserved => None,
         Mode::Held => Some(IdleState::Unassigned),
         Mode::Stopped => {
             status.set_paused();

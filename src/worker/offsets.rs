@@ -46,6 +46,13 @@ impl Offsets {
         self.pending.insert(key, confirmed);
     }
 
+    /// Makes the next write due, so that it does not replace a later offset from another replica.
+    pub(super) fn on_handover(&mut self) {
+        if !self.has_failed {
+            self.next_write = None;
+        }
+    }
+
     pub(super) async fn write_if_due(&mut self, client: &dyn ConfigTopic) {
         if self.next_write.is_none_or(|at| at <= Instant::now()) {
             self.write(client).await;

@@ -23,6 +23,10 @@ pub(super) enum Mode {
     Stopped,
     /// It could run, but nothing may be started.
     Held,
+    /// Its preferred replica has claimed it.
+    Elsewhere,
+    /// It is left free for its preferred replica, which has not claimed it.
+    Reserved,
     /// It cannot run, for this reason.
     Refused(String),
 }

@@ -1,13 +1,14 @@
 //! Tests of the records and the store, and a model in which the whole worker runs without servers.
 //!
 //! `replica` runs the real worker against `peers`, which report to `oracle`. `seeds` and `scripts`
-//! supply the requests and the faults.
+//! supply the requests and the faults. `sharing` has several replicas compete for the connectors.
 
 mod oracle;
 mod peers;
 mod replica;
 mod scripts;
 mod seeds;
+mod sharing;
 mod topic;
 mod view;
 

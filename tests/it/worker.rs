@@ -5,5 +5,6 @@ mod connections;
 mod guards;
 mod recorded;
 mod replicas;
+mod sharing;
 mod storage;
 mod swap;

@@ -10,8 +10,11 @@ worker:
   group.id: connect
   config.storage.topic: connect-configs
   offset.storage.topic: connect-offsets
+  status.storage.topic: connect-status
   key.converter: org.apache.kafka.connect.storage.StringConverter
   value.converter: org.apache.kafka.connect.storage.StringConverter
+  # The replicas share the connectors. Any topic with many partitions will do.
+  outboxd.sharing.topic: connect-offsets
 
 http:
   port: 8083

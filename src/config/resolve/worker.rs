@@ -8,18 +8,21 @@ use crate::config::options::exactly_once::GROUP_ID;
 use crate::config::options::names::CONFIG_TOPIC;
 use crate::config::{Http, Log};
 use crate::model::HostPort;
-use crate::sink::kafka::KafkaConfigTopic;
-use crate::sink::{ConfigTopic, KafkaOptions};
+use crate::sink::kafka::{KafkaConfigTopic, KafkaReplicaGroup};
+use crate::sink::{ConfigTopic, KafkaOptions, ReplicaGroup};
 
 const HOST: &str = "outboxd.http.host";
 const PORT: &str = "outboxd.http.port";
 const REPLICATION_FACTOR: &str = "config.storage.replication.factor";
+const SHARING_TOPIC: &str = "outboxd.sharing.topic";
 /// The port of Kafka Connect's REST API.
 const DEFAULT_PORT: u16 = 8083;
 
 /// The settings of a worker that apply to no single connector.
 pub(crate) struct WorkerSettings {
     pub(crate) topic: Arc<dyn ConfigTopic>,
+    /// The group through which the replicas share the connectors, if they do.
+    pub(crate) replicas: Option<Arc<dyn ReplicaGroup>>,
     pub(crate) client: WorkerClient,
     pub(crate) http: Option<Http>,
     pub(crate) log: Log,
@@ -35,11 +38,15 @@ pub(in crate::config) fn settings(reader: &mut ConfigReader<'_>) -> Option<Worke
     let log = super::log(reader);
     let extensions = reader.configured_value("rest.extension.classes");
     let has_authentication = extensions.is_some_and(|it| it.contains("Auth"));
+
+    let topic = topic?;
+    let client = client?;
     Some(WorkerSettings {
-        topic: Arc::new(topic?),
+        replicas: replicas(reader, &client, topic.group()),
+        topic: Arc::new(topic),
         client: WorkerClient {
             offsets_topic: offsets.position_topic().to_owned(),
-            driver: Arc::new(client?),
+            driver: Arc::new(client),
         },
         http: http?,
         log: log?,
@@ -65,6 +72,18 @@ fn topic(reader: &mut ConfigReader<'_>, client: Option<KafkaOptions>) -> Option<
         reader.problem(REPLICATION_FACTOR, "the value is not a number", fix);
     }
     Some(KafkaConfigTopic::new(client?, name?, group?, factor.ok()?))
+}
+
+fn replicas(
+    reader: &ConfigReader<'_>,
+    client: &KafkaOptions,
+    connect_group: &str,
+) -> Option<Arc<dyn ReplicaGroup>> {
+    let topic = reader.text(SHARING_TOPIC)?;
+    // Kafka Connect could not join its own group while that had consumers.
+    let name = format!("{connect_group}-outboxd");
+    let group = KafkaReplicaGroup::new(client.clone(), name, topic);
+    Some(Arc::new(group))
 }
 
 /// Resolves the HTTP endpoint, for which the worker's listener supplies the defaults.

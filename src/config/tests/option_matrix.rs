@@ -237,6 +237,8 @@ fn honoured_keys_are_read_and_keys_of_other_sources_have_no_effect() {
                 || row.key == "config.providers.*"
 // These are read under the producer's keys.
 || row.key.starts_with("admin.")
+                // Only a worker reads it.
+                || row.key == "outboxd.sharing.topic"
                 // Only the headers that a file names are read.
                 || row.key == "outboxd.message.header.*";
             if matches!(row.effect(source), Effect::Status(Status::Honoured)) && !is_read {

@@ -75,7 +75,10 @@ async fn check_notices_a_missing_write_permission_and_stores_no_record() {
     topic::create(&kafka.address(), &configs, 1).await;
     let mut worker = WorkerSetup::in_group(&kafka.restricted_address(), &database.name);
     set_login(&mut worker, "connect.", "checked");
+    worker.set("CONNECT_OUTBOXD_SHARING_TOPIC", &configs);
     let check = worker.run_command(&["check"]);
+    let group_grant = format!("--operation Read --group {}-outboxd", database.name);
+    assert!(check.stdout.contains(&group_grant), "{check}");
     assert!(
         check
             .stdout

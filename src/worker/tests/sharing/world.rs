@@ -1,0 +1,227 @@
+//! The slots, the topics and the group coordinator that several replicas have in common.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use crate::config::{ConfigErrors, Connector, LoadedConnector};
+use crate::model::finding::Finding;
+use crate::model::{Cause, Problem, SlotView, SubmittedConfig};
+use crate::ops::ConnectorStatus;
+use crate::sink::{BrokerError, ConfigRecord, ConfigTail, ConfigTopic, GroupView, ReplicaGroup};
+use crate::worker::host::{CallError, ProcessExit, WorkerHost};
+use crate::worker::tests::peers::load_connector;
+use crate::worker::tests::topic::Topic;
+
+const PARTITIONS: usize = 25;
+const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
+/// The interval at which a relay looks at its slot.
+const STEP: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    Killed,
+    /// The replica reaches no broker. As in production, it keeps the slots that it has.
+    CutOff,
+    DeniedGroup,
+    NoDatabase,
+    /// A relay can stand by, but fails as soon as it has the slot.
+    FailsOnTakeover,
+    /// A relay that has the slot is sending a snapshot.
+    Snapshot,
+}
+
+#[derive(Default)]
+pub(super) struct Slot {
+    pub(super) holder: Option<u32>,
+    /// The number of times that a relay has taken the slot.
+    pub(super) takeovers: usize,
+    /// The number of times that a relay has left events in flight, which are then sent again.
+    pub(super) repetitions: usize,
+    freed_at: Option<Instant>,
+    pub(super) longest_pause: Duration,
+}
+
+#[derive(Default)]
+pub(super) struct World {
+    pub(super) configs: Topic,
+    pub(super) slots: BTreeMap<String, Slot>,
+    /// The note of each member of the group, and the time of its last heartbeat.
+    members: BTreeMap<u32, (String, Instant)>,
+}
+
+/// One replica's connection to the world.
+pub(super) struct Link {
+    pub(super) id: u32,
+    pub(super) world: Arc<Mutex<World>>,
+    pub(super) fault: Mutex<Option<Fault>>,
+    /// The relays that are running, whether or not they deliver.
+    pub(super) relays: Mutex<BTreeMap<String, ConnectorStatus>>,
+}
+
+impl Link {
+    fn has(&self, fault: Fault) -> bool {
+        *self.fault.lock() == Some(fault)
+    }
+
+    fn reach_brokers(&self) -> Result<(), BrokerError> {
+        if self.has(Fault::CutOff) || self.has(Fault::Killed) {
+            return Err(BrokerError::unavailable("no broker responded"));
+        }
+        Ok(())
+    }
+
+    fn reaches_group(&self) -> bool {
+        self.reach_brokers().is_ok() && !self.has(Fault::DeniedGroup)
+    }
+
+    /// Takes the slot if it is free. Returns whether this replica has it.
+    fn acquire(&self, name: &str) -> bool {
+        let mut world = self.world.lock();
+        let slot = world.slots.entry(name.to_owned()).or_default();
+        if slot.holder.is_none() {
+            let pause = slot.freed_at.map(|time| time.elapsed());
+            slot.longest_pause = slot.longest_pause.max(pause.unwrap_or_default());
+            slot.takeovers += 1;
+        }
+        *slot.holder.get_or_insert(self.id) == self.id
+    }
+
+    fn release(&self, name: &str, is_clean: bool) {
+        let mut world = self.world.lock();
+        let slot = world.slots.entry(name.to_owned()).or_default();
+        if slot.holder.take_if(|holder| *holder == self.id).is_some() {
+            slot.freed_at = Some(Instant::now());
+            slot.repetitions += usize::from(!is_clean);
+        }
+    }
+
+    /// Does what a relay does next, and returns the time until the step after that.
+    fn step(&self, name: &str, status: &ConnectorStatus) -> Duration {
+        let problem = |cause| Problem::new(cause, "simulated");
+        if self.has(Fault::NoDatabase) {
+            self.release(name, true);
+            status.report_waiting(problem(Cause::DatabaseUnavailable));
+        } else if !self.acquire(name) {
+            status.report_standby(problem(Cause::Standby));
+        } else if self.has(Fault::FailsOnTakeover) {
+            self.release(name, true);
+            status.report_failed(problem(Cause::AuthenticationFailed));
+            return RETRY_INTERVAL;
+        } else {
+            let outage = self.has(Fault::CutOff).then_some(Cause::BrokerUnavailable);
+            status.set_snapshot_running(self.has(Fault::Snapshot));
+            status.report_streaming(outage.map(problem));
+            status.record_delivered(&format!("{name}.{}", self.id), 1);
+        }
+        STEP
+    }
+}
+
+#[async_trait]
+impl WorkerHost for Link {
+    async fn load(
+        &self,
+        name: &str,
+        submitted: &SubmittedConfig,
+    ) -> Result<LoadedConnector, CallError<ConfigErrors>> {
+        load_connector(name, submitted).map_err(CallError::Returned)
+    }
+
+    async fn log_in(&self, _: &Connector) -> Result<Option<SlotView>, CallError<Finding>> {
+        Ok(None)
+    }
+
+    async fn run(
+        &self,
+        config: Connector,
+        status: ConnectorStatus,
+        stop: CancellationToken,
+    ) -> Result<(), ProcessExit> {
+        let name = &config.name;
+        self.relays.lock().insert(name.clone(), status.clone());
+        while !stop.is_cancelled() && !self.has(Fault::Killed) {
+            let wait = sleep(self.step(name, &status));
+            status.alive_during(stop.run_until_cancelled(wait)).await;
+        }
+
+        let is_clean = self.reach_brokers().is_ok() && !self.has(Fault::Snapshot);
+        self.release(name, is_clean);
+        self.relays.lock().remove(name);
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl ReplicaGroup for Link {
+    fn view(&self) -> Option<GroupView> {
+        let members = &mut self.world.lock().members;
+        members.retain(|_, (_, heartbeat)| heartbeat.elapsed() < SESSION_TIMEOUT);
+
+        let rank = members.keys().position(|id| *id == self.id)?;
+        let others = members.iter().filter(|(id, _)| **id != self.id);
+        self.reaches_group().then(|| GroupView {
+            partitions: PARTITIONS,
+            owned: BTreeSet::from_iter((rank..PARTITIONS).step_by(members.len())),
+            notes: others.map(|(_, (note, _))| note.clone()).collect(),
+        })
+    }
+
+    fn publish(&self, note: String) {
+        if self.reaches_group() {
+            let members = &mut self.world.lock().members;
+            members.insert(self.id, (note, Instant::now()));
+        }
+    }
+
+    async fn leave(&self) {
+        if self.reaches_group() {
+            self.world.lock().members.remove(&self.id);
+        }
+    }
+
+    async fn check(&self) -> Finding {
+        unimplemented!("only `outboxd check` calls this")
+    }
+}
+
+#[async_trait]
+impl ConfigTopic for Link {
+    fn name(&self) -> &str {
+        "configs"
+    }
+
+    fn group(&self) -> &str {
+        "connect"
+    }
+
+    async fn read(&self, from: i64) -> Result<ConfigTail, BrokerError> {
+        // The replicas must not act in step.
+        sleep(Duration::from_millis((self.id % 97).into())).await;
+        self.reach_brokers()?;
+        Ok(self.world.lock().configs.read(from))
+    }
+
+    async fn append(&self, records: Vec<ConfigRecord>) -> Result<i64, BrokerError> {
+        self.reach_brokers()?;
+        Ok(self.world.lock().configs.append(records))
+    }
+
+    async fn store_offsets(&self, _: &str, _: Vec<ConfigRecord>) -> Result<(), BrokerError> {
+        self.reach_brokers()
+    }
+
+    async fn check_retention(&self) -> Result<Option<Finding>, BrokerError> {
+        Ok(None)
+    }
+
+    async fn is_connect_active(&self) -> Result<bool, BrokerError> {
+        self.reach_brokers().map(|()| false)
+    }
+}
