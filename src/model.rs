@@ -66,7 +66,7 @@ mod worker_record;
 
 pub use crate::compat::finding::{Finding, Severity};
 pub use crate::compat::records::OutgoingRecord;
-pub(crate) use address::{HostPort, parse_endpoint, split_scheme};
+pub(crate) use address::{AdvertisedAddress, HostPort, parse_endpoint, split_scheme};
 pub(crate) use avro::{
     AvroConverter, AvroConverters, ClientIdentity, Framing, RegisteredSchema, RegistryApi,
     RegistryOptions, SchemaDefinition, SchemaRejection, SchemaRequest, SchemaSelection, Subject,

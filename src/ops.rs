@@ -28,6 +28,7 @@ mod quarkus;
 mod readiness;
 mod recent_errors;
 mod registrar;
+mod reports;
 mod runbooks;
 mod skips;
 mod slot_watch;
@@ -64,6 +65,7 @@ pub(crate) use traces::{
 
 pub(crate) use blockers::BlockerView;
 pub(crate) use progress::AttemptStage;
+pub(crate) use reports::{ConnectorReport, Involvement, ReportedState};
 pub(crate) use skips::{SKIP_TIMEOUT, SkipOrder, SkipRefusal};
 pub(crate) use standing::Standing;
 pub(crate) use verdict::ProblemView;

@@ -26,6 +26,7 @@ mod replica_group;
 mod reports;
 pub(crate) mod servicebus;
 mod size_limits;
+mod status_topic;
 pub(crate) mod stdout;
 mod transactions;
 
@@ -58,6 +59,7 @@ pub use servicebus::{
     inspect as inspect_service_bus,
 };
 pub(crate) use size_limits::SizeLimits;
+pub(crate) use status_topic::StatusTopic;
 pub(crate) use transactions::{
     PositionTopic, StoredValue, TransactionControl, TransactionEvidence, TransactionOptions,
     TransactionSetupError, TransactionalProducer, TransactionalSink,

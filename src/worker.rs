@@ -4,6 +4,7 @@
 //!   checks that it keeps its records.
 //! - `plan` decides which connectors run, `fleet` applies that, and `member` runs one.
 //! - `sharing` leaves connectors to the replicas that `preference` selects.
+//! - `reporter` tells the other replicas about the connectors, in the format of `status_records`.
 //! - `requests` turns the REST API's requests into records.
 //! - `idle_slots` watches the slots of stopped, refused and deleted connectors.
 //! - `offsets` lets Kafka Connect take the connectors back.
@@ -21,9 +22,11 @@ mod offsets;
 mod plan;
 mod preference;
 mod records;
+mod reporter;
 mod requests;
 mod retention;
 mod sharing;
+mod status_records;
 mod store;
 #[cfg(test)]
 mod tests;

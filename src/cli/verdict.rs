@@ -81,6 +81,7 @@ struct ConnectorOverview {
     blockers: Vec<BlockerView>,
     #[serde(default)]
     state: String,
+    other_replica: Option<String>,
 }
 
 /// What an instance has measured. An earlier release reports only a part of it.
@@ -138,6 +139,8 @@ pub(super) struct CommandVerdict {
     pub(super) is_reading: bool,
     /// Whether the database shows that no instance does.
     pub(super) is_stopped: bool,
+    /// The worker ID of another replica that runs the connector.
+    pub(super) other_replica: Option<String>,
     /// `None` unless the active instance has responded.
     pub(super) activity: Option<InstanceActivity>,
 }
@@ -151,6 +154,7 @@ impl CommandVerdict {
             blockers: Vec::new(),
             is_reading: false,
             is_stopped: false,
+            other_replica: None,
             activity: None,
         }
     }
@@ -179,6 +183,11 @@ impl CommandVerdict {
         };
         let is_standby = reported.iter().any(|it| it.cause == Cause::Standby.name());
 
+        let doubt = is_standby.then(|| match &connector.other_replica {
+            Some(other) => format!("the instance at {address} is on standby for replica {other}"),
+            None => format!("the instance at {address} is on standby"),
+        });
+
         // The instance may know the connector's file by another path.
         let mut blockers = connector.blockers;
         for blocker in &mut blockers {
@@ -194,7 +203,8 @@ impl CommandVerdict {
             activity: InstanceActivity::find(body, &own.name).filter(|_| !is_standby),
             reported,
             found: Vec::new(),
-            doubt: is_standby.then(|| format!("the instance at {address} is on standby")),
+            other_replica: connector.other_replica,
+            doubt,
         }
     }
 

@@ -85,6 +85,13 @@ pub(crate) fn parse_endpoint(text: &str) -> Result<Url, ParseError> {
     }
 }
 
+/// The address under which a replica wants to be known, as far as it is configured.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct AdvertisedAddress {
+    pub(crate) host: Option<String>,
+    pub(crate) port: Option<u16>,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

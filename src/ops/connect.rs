@@ -12,6 +12,7 @@ mod lifecycle;
 mod loggers;
 mod plugins;
 mod registration;
+mod report;
 mod status;
 
 use std::collections::BTreeMap;
@@ -182,6 +183,19 @@ fn find_connector(state: &AppState, name: &str) -> Result<ConnectorStatus, ApiEr
     connector.ok_or_else(|| not_found(format!("Connector {name} not found")))
 }
 
+/// Refuses a command that only the replica which runs the connector can carry out.
+fn require_own(state: &AppState, connector: &ConnectorStatus) -> Result<(), ApiError> {
+    let Some(report) = state.monitor.foreign_report(connector) else {
+        return Ok(());
+    };
+    let message = format!(
+        "nothing was changed, because replica {} runs connector {}; send the request there",
+        report.worker_id,
+        connector.name()
+    );
+    Err(ApiError(StatusCode::CONFLICT, message))
+}
+
 /// Returns whether the connector is in the config topic, and not in a file.
 fn is_registered(connector: &ConnectorStatus) -> bool {
     matches!(connector.registration(), Some(Registration::Stored { .. }))
@@ -264,7 +278,7 @@ async fn connectors(
     for connector in &connectors {
         let mut expanded = serde_json::Map::new();
         if with_status {
-            let status = StatusResponse::new(connector, &state.worker_id);
+            let status = StatusResponse::new(connector, state.report_on(connector));
             expanded.insert("status".to_owned(), json!(status));
         }
         if with_info {
@@ -304,42 +318,22 @@ async fn tasks(Shared(state): Shared<AppState>, Path(name): Path<String>) -> Api
 async fn topics(Shared(state): Shared<AppState>, Path(name): Path<String>) -> ApiResult {
     // Connect responds with an empty list, not an error, for an unknown connector.
     let connector = state.connector(&name);
-    let topics = connector.map_or_else(Vec::new, |connector| {
-        let (mut topics, unchanged) = (connector.events_by_topic(), connector.reset_topics());
-        topics.retain(|topic| !unchanged.contains(topic));
-        topics
-    });
-    let topics: Vec<String> = topics.into_iter().map(|(topic, _)| topic).collect();
+    let topics = connector.map_or_else(Vec::new, |connector| state.report_on(&connector).topics);
     Ok(json(StatusCode::OK, &json!({name: {"topics": topics}})))
 }
 
-/// Returns the LSN confirmed by this process, falling back to the slot's confirmed LSN.
+/// Returns the confirmed LSN.
 ///
 /// The response uses Debezium's offset format, although the position is stored only in the slot.
 async fn offsets(Shared(state): Shared<AppState>, Path(name): Path<String>) -> ApiResult {
     let connector = find_connector(&state, &name)?;
-    let slot_lsn = connector
-        .slot_watch()
-        .view()
-        .and_then(|view| view.confirmed_flush);
-    let last_confirmed = match connector.registration() {
-        Some(Registration::Stored { last_confirmed, .. }) => *last_confirmed,
-        _ => None,
-    };
-    // Other sources use internal transaction numbers and have no LSN to show.
-    let has_slot = !connector.info().slot.is_empty();
-    let confirmed = connector
-        .counters()
-        .confirmed()
-        .or(slot_lsn)
-        .or(last_confirmed)
-        .filter(|_| has_slot);
+    let confirmed = state.report_on(&connector).lsn;
     let offsets: Vec<Value> = confirmed
         .into_iter()
         .map(|lsn| {
             json!({
                 "partition": {"server": connector.info().topic_prefix},
-                "offset": {"lsn": lsn.offset()},
+                "offset": {"lsn": lsn},
             })
         })
         .collect();
@@ -350,7 +344,7 @@ async fn status(Shared(state): Shared<AppState>, Path(name): Path<String>) -> Ap
     let connector = state.connector(&name);
     let connector =
         connector.ok_or_else(|| not_found(format!("No status found for connector {name}")))?;
-    let status = StatusResponse::new(&connector, &state.worker_id);
+    let status = StatusResponse::new(&connector, state.report_on(&connector));
     Ok(json(StatusCode::OK, &status))
 }
 
@@ -360,9 +354,11 @@ async fn task_status(
 ) -> ApiResult {
     // The only task has id 0.
     let connector = state.connector(&name).filter(|_| task == "0");
-    let connector = connector.filter(|it| idle_state(it) != Some(IdleState::Stopped));
-    let connector =
-        connector.ok_or_else(|| not_found(format!("No status found for task {name}-{task}")))?;
-    let mut status = StatusResponse::new(&connector, &state.worker_id);
-    Ok(json(StatusCode::OK, &status.tasks.pop()))
+    let status = connector.and_then(|connector| {
+        let mut status = StatusResponse::new(&connector, state.report_on(&connector));
+        status.tasks.pop()
+    });
+    let status =
+        status.ok_or_else(|| not_found(format!("No status found for task {name}-{task}")))?;
+    Ok(json(StatusCode::OK, &status))
 }

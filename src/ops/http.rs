@@ -21,7 +21,8 @@ use super::access::{AccessSettings, HttpAccess, guard_request};
 use super::open_files::FileReserve;
 use super::readiness::ReadinessQuery;
 use super::{
-    ConnectorStatus, HealthResponse, Monitor, Registrar, connect, page, quarkus, runbooks,
+    ConnectorReport, ConnectorStatus, HealthResponse, Monitor, Registrar, connect, page, quarkus,
+    runbooks,
 };
 use crate::model::HostPort;
 
@@ -60,14 +61,16 @@ pub struct ListenError {
 impl AppState {
     /// Returns the connector with this name.
     pub(super) fn connector(&self, name: &str) -> Option<ConnectorStatus> {
-        let connectors = self.monitor.connectors();
-        connectors
-            .into_iter()
-            .find(|connector| connector.info().name == name)
+        self.monitor.find(name)
     }
 }
 
 impl AppState {
+    /// Returns the state, offset and topics of a connector, in whichever replica runs it.
+    pub(super) fn report_on(&self, connector: &ConnectorStatus) -> ConnectorReport {
+        self.monitor.report_on(connector, &self.worker_id)
+    }
+
     /// Returns the first connector, which in most processes is the only one.
     pub(super) fn first_connector(&self) -> Option<ConnectorStatus> {
         self.monitor.connectors().into_iter().next()
@@ -138,6 +141,10 @@ impl Server {
     /// Serves requests until the future is dropped.
     pub async fn serve(self, monitor: Monitor) {
         let address = self.address();
+        if let (Some(worker), Ok(address)) = (monitor.worker(), &address) {
+            worker.reports().set_listener(*address);
+        }
+
         let state = AppState {
             monitor,
             worker_id: address.map_or_else(|_| "unknown".to_owned(), |address| address.to_string()),

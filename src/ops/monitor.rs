@@ -98,6 +98,12 @@ impl Monitor {
         self.connectors.lock().retain(|it| !it.is_same(connector));
     }
 
+    /// Returns the connector with this name.
+    pub(crate) fn find(&self, name: &str) -> Option<ConnectorStatus> {
+        let connectors = self.connectors.lock();
+        connectors.iter().find(|it| it.name() == name).cloned()
+    }
+
     pub(crate) fn connector_names(&self) -> Vec<String> {
         let connectors = self.connectors.lock();
         connectors.iter().map(|it| it.name().to_owned()).collect()
@@ -189,7 +195,10 @@ impl Monitor {
             up_seconds: self.up_seconds(now),
             connectors: connectors
                 .iter()
-                .map(|connector| connector.overview(now))
+                .map(|connector| {
+                    let runner = self.foreign_report(connector);
+                    connector.overview(now, runner.map(|report| report.worker_id))
+                })
                 .collect(),
             worker: self.worker_problem(),
         }
@@ -418,6 +427,7 @@ mod tests {
         let connector = monitor.connector(ConnectorInfo::named("claims"));
         connector.set_registration(Registration::Stored {
             config: Default::default(),
+            version: 0,
             state: None,
             last_confirmed: None,
         });

@@ -86,6 +86,9 @@ pub(super) struct Overview {
     since: u64,
     /// The time at which the cause was first observed, in Unix seconds.
     cause_since: Option<u64>,
+    /// The worker ID of another replica that runs the connector.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    other_replica: Option<String>,
     /// Human-readable description of the source.
     source: String,
     target: String,
@@ -231,7 +234,7 @@ impl ConnectorStatus {
         }
     }
 
-    pub(super) fn overview(&self, now: Instant) -> Overview {
+    pub(super) fn overview(&self, now: Instant, other_replica: Option<String>) -> Overview {
         let info = self.info();
         let (in_flight_events, in_flight_bytes) = self.counters().unacknowledged();
         let mut topics = self.events_by_topic();
@@ -266,6 +269,7 @@ impl ConnectorStatus {
             headline,
             runbook_titles,
             since: unix_seconds(self.current_state_since()),
+            other_replica,
             source: info.source.clone(),
             target: info.target.clone(),
             slot_name: holding_slot.unwrap_or_else(|| info.slot.clone()),

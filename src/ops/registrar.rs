@@ -75,6 +75,8 @@ pub(crate) enum Registration {
     Stored {
         /// The options, with secrets masked.
         config: SubmittedConfig,
+        /// The offset of the configuration's record.
+        version: i64,
         /// The state of a connector that does not run.
         state: Option<IdleState>,
         /// The position that the same configuration confirmed before it was stopped or restarted.

@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Runbook;
 use super::metrics::Metrics;
+use super::reports::ReportBoard;
 use crate::model::{Cause, Problem};
 
 #[derive(Clone)]
@@ -16,6 +17,7 @@ pub(crate) struct WorkerStatus {
     /// Triggered once the config topic has been read, and the list of connectors is therefore known.
     has_loaded: CancellationToken,
     cluster_id: Arc<Mutex<Option<String>>>,
+    reports: Arc<ReportBoard>,
     metrics: Arc<Metrics>,
 }
 
@@ -27,6 +29,7 @@ impl WorkerStatus {
             problem: Arc::new(Mutex::new(Some(problem))),
             has_loaded: CancellationToken::new(),
             cluster_id: Arc::default(),
+            reports: Arc::default(),
             metrics,
         }
     }
@@ -57,6 +60,10 @@ impl WorkerStatus {
     pub(crate) fn set_loaded(&self, cluster_id: Option<String>) {
         *self.cluster_id.lock() = cluster_id;
         self.has_loaded.cancel();
+    }
+
+    pub(crate) fn reports(&self) -> &ReportBoard {
+        &self.reports
     }
 
     pub(super) fn cluster_id(&self) -> Option<String> {

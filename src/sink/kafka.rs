@@ -36,6 +36,7 @@ mod settings;
 #[cfg(test)]
 pub(crate) mod simulated;
 mod size;
+mod status_topic;
 #[cfg(test)]
 mod tests;
 mod throttle;
@@ -65,6 +66,7 @@ pub(crate) use producer::OrderedProducer;
 pub use ranges::{SettingValidity, validate_setting};
 pub(crate) use replica_group::KafkaReplicaGroup;
 pub(crate) use settings::TRANSACTION_PROPERTIES;
+pub(crate) use status_topic::KafkaStatusTopic;
 
 type KafkaProducer = BaseProducer<DeliveryContext, OrderedPartitioner>;
 

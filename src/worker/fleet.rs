@@ -6,6 +6,7 @@ use super::idle_slots::AbandonedSlots;
 use super::member::{Launcher, Member, Task};
 use super::offsets::Offsets;
 use super::plan::{self, Candidate, Mode};
+use super::reporter::Reporter;
 use super::sharing::Sharing;
 use super::store::{Restarts, StoredConnector};
 use crate::config::Connector;
@@ -21,6 +22,7 @@ pub(super) struct Fleet {
     shadowed: BTreeSet<String>,
     abandoned: AbandonedSlots,
     sharing: Option<Sharing>,
+    reporter: Option<Reporter>,
     pub(super) offsets: Offsets,
 }
 
@@ -40,6 +42,8 @@ impl Fleet {
         };
         let members: BTreeMap<_, _> = files.into_iter().map(to_member).collect();
         let invalid_files = launcher.monitor.connector_names();
+        let statuses = launcher.config.settings.statuses.clone();
+        let start_reporter = |(topic, address)| Reporter::start(topic, address, &launcher.monitor);
         Self {
             reserved: invalid_files
                 .into_iter()
@@ -49,6 +53,7 @@ impl Fleet {
             shadowed: BTreeSet::new(),
             abandoned: AbandonedSlots::new(&launcher.host, &launcher.monitor),
             sharing: launcher.config.settings.replicas.clone().map(Sharing::new),
+            reporter: statuses.map(start_reporter),
             offsets: Offsets::default(),
             launcher,
         }
@@ -81,6 +86,9 @@ impl Fleet {
         obstacle: Option<&Problem>,
         is_retry_due: bool,
     ) {
+        if let Some(reporter) = &self.reporter {
+            reporter.allow_writes(obstacle.is_none());
+        }
         for (name, stored) in stored {
             if !self.reserved.contains(name) {
                 self.update(name, stored, obstacle.is_none(), is_retry_due)
@@ -233,6 +241,9 @@ impl Fleet {
             task.finished.cancelled().await;
         }
         self.collect_offsets();
+        if let Some(reporter) = &self.reporter {
+            reporter.finish().await;
+        }
     }
 
     fn collect_offsets(&mut self) {

@@ -212,7 +212,8 @@ impl Launcher {
         let previous = previous.filter(|task| !task.is_outdated && !is_left);
         status.set_registration(match (&mode, member.version) {
             (_, None) => Registration::File(member.submitted.clone()),
-            (mode, Some(_)) => Registration::Stored {
+            (mode, Some(version)) => Registration::Stored {
+                version,
                 config: mask_secrets(&member.submitted),
                 state: describe(mode, &status),
                 last_confirmed: previous.and_then(|task| task.status.confirmed()),

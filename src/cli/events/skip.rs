@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::cli::config_args::ConfigArgs;
 use crate::cli::http_client::http_post;
-use crate::cli::verdict::InstanceArgs;
+use crate::cli::verdict::{CommandVerdict, InstanceArgs};
 use crate::cli::{
     Exit, connector_info, new_monitor, print_error, print_line, run_command, stop_on_ctrl_c,
 };
@@ -68,8 +68,19 @@ impl SkipArgs {
             Ok(loaded) => loaded.config,
             Err(errors) => return print_error(&errors, Exit::Usage),
         };
-        if let Some(exit) = self.skip_in_instance(&config) {
-            return exit;
+
+        // A position can name a later event with the same id.
+        let id = match (&self.target.events[..], &self.lsn) {
+            ([id], None) => Some(id),
+            _ => None,
+        };
+        let mut other_replica = None;
+        if let Some(id) = id {
+            let verdict = self.instance.ask(&config, &self.sources);
+            if let Some(exit) = self.skip_in_instance(&config, id, &verdict) {
+                return exit;
+            }
+            other_replica = verdict.other_replica;
         }
 
         let target = SkipTarget {
@@ -78,26 +89,35 @@ impl SkipArgs {
             events: (!self.target.transaction).then_some(self.target.events),
             reason: self.reason,
         };
-        run_command(async {
+        let exit = run_command(async {
             let stop = stop_on_ctrl_c(&config);
             let status = new_monitor().connector(connector_info(&config));
             let driver = driver::select(&config);
             print_line(&driver.skip(target, &stop, &status).await?);
             Ok(Exit::Clean)
-        })
+        });
+
+        match other_replica.filter(|_| exit != Exit::Clean) {
+            Some(other) => print_error(
+                &format_args!(
+                    "replica {other} runs the connector; repeat the command there, or with --http {other}"
+                ),
+                exit,
+            ),
+            None => exit,
+        }
     }
 
     /// Has the running instance skip the event. Returns `None` if the command must do that itself.
-    fn skip_in_instance(&self, config: &Connector) -> Option<Exit> {
-        // A position can name a later event with the same id.
-        let ([id], None) = (&self.target.events[..], &self.lsn) else {
-            return None;
-        };
-        let verdict = self.instance.ask(config, &self.sources);
-
+    fn skip_in_instance(
+        &self,
+        config: &Connector,
+        id: &str,
+        verdict: &CommandVerdict,
+    ) -> Option<Exit> {
         let blockers = verdict.blockers.iter().map(|blocker| &blocker.event);
         let is_named = |blocker: &&Blocker| {
-            blocker.id == *id && self.table.iter().all(|table| *table == blocker.table)
+            blocker.id == id && self.table.iter().all(|table| *table == blocker.table)
         };
         let result = match Vec::from_iter(blockers.filter(is_named))[..] {
             [] if !verdict.is_reading => return None,

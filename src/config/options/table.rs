@@ -755,7 +755,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     worker("offset.storage.topic", Honoured, "Topic that stores the position in a binlog or in change tables, or for exactly-once delivery, and from which outboxd adopt reads Debezium's offset. Defaults to connect-offsets."),
     worker("offset.*", NoEffect("outboxd stores positions only in the database or in the offsets topic, and reads an offsets file only to take over from Debezium"), "Offset storage settings."),
     worker("config.storage.*", NoEffect(WORKER_MODE), "Settings for the topic that stores connector configurations."),
-    worker("status.storage.*", NoEffect(CONNECT_RUNTIME), "Settings for the topic that stores connector status."),
+    worker("status.storage.*", NoEffect(WORKER_MODE), "Settings for the topic that stores connector status."),
     worker("config.providers", NoEffect("a file can always use the built-in providers"), "Names of the config providers that registered connectors can use in worker mode."),
     worker("config.providers.*", Honoured, "Maps a provider name to one of Kafka's three built-in config providers, or to Strimzi's for Secrets or ConfigMaps (.class). The names file, env, dir, secrets and configmaps are always available."),
     worker("plugin.path", NoEffect(CONNECT_RUNTIME), "Directories that contain Kafka Connect plug-ins."),

@@ -7,9 +7,9 @@ use crate::config::connector::WorkerClient;
 use crate::config::options::exactly_once::GROUP_ID;
 use crate::config::options::names::CONFIG_TOPIC;
 use crate::config::{Http, Log};
-use crate::model::HostPort;
-use crate::sink::kafka::{KafkaConfigTopic, KafkaReplicaGroup};
-use crate::sink::{ConfigTopic, KafkaOptions, ReplicaGroup};
+use crate::model::{AdvertisedAddress, HostPort};
+use crate::sink::kafka::{KafkaConfigTopic, KafkaReplicaGroup, KafkaStatusTopic};
+use crate::sink::{ConfigTopic, KafkaOptions, ReplicaGroup, StatusTopic};
 
 const HOST: &str = "outboxd.http.host";
 const PORT: &str = "outboxd.http.port";
@@ -23,6 +23,8 @@ pub(crate) struct WorkerSettings {
     pub(crate) topic: Arc<dyn ConfigTopic>,
     /// The group through which the replicas share the connectors, if they do.
     pub(crate) replicas: Option<Arc<dyn ReplicaGroup>>,
+    /// The status topic, if there is one, and this replica's name in it.
+    pub(crate) statuses: Option<(Arc<dyn StatusTopic>, AdvertisedAddress)>,
     pub(crate) client: WorkerClient,
     pub(crate) http: Option<Http>,
     pub(crate) log: Log,
@@ -43,6 +45,7 @@ pub(in crate::config) fn settings(reader: &mut ConfigReader<'_>) -> Option<Worke
     let client = client?;
     Some(WorkerSettings {
         replicas: replicas(reader, &client, topic.group()),
+        statuses: statuses(reader, &client, topic.group()),
         topic: Arc::new(topic),
         client: WorkerClient {
             offsets_topic: offsets.position_topic().to_owned(),
@@ -84,6 +87,26 @@ fn replicas(
     let name = format!("{connect_group}-outboxd");
     let group = KafkaReplicaGroup::new(client.clone(), name, topic);
     Some(Arc::new(group))
+}
+
+/// Delivery does not depend on these options, so an invalid number counts as absent.
+fn statuses(
+    reader: &ConfigReader<'_>,
+    client: &KafkaOptions,
+    group: &str,
+) -> Option<(Arc<dyn StatusTopic>, AdvertisedAddress)> {
+    let name = reader.text("status.storage.topic")?;
+    let factor = reader.configured_value("status.storage.replication.factor");
+    let factor = factor.and_then(|text| text.parse().ok());
+    let topic = KafkaConfigTopic::new(client.clone(), name, group, factor);
+
+    let host = reader.configured_or_env("rest.advertised.host.name", "ADVERTISED_HOST_NAME");
+    let port = reader.configured_or_env("rest.advertised.port", "ADVERTISED_PORT");
+    let address = AdvertisedAddress {
+        host: host.map(str::to_owned),
+        port: port.and_then(|text| text.parse().ok()),
+    };
+    Some((Arc::new(KafkaStatusTopic::new(topic)), address))
 }
 
 /// Resolves the HTTP endpoint, for which the worker's listener supplies the defaults.

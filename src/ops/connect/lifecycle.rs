@@ -14,7 +14,8 @@ use super::body::{bad_request, read_object};
 use super::registration::store;
 use super::status::StatusResponse;
 use super::{
-    ApiError, ApiResult, find_connector, is_registered, loggers, not_found, with_trailing_slashes,
+    ApiError, ApiResult, find_connector, is_registered, loggers, not_found, require_own,
+    with_trailing_slashes,
 };
 use crate::model::TargetState;
 use crate::ops::access::guard_control;
@@ -60,6 +61,10 @@ async fn skip(
         text.ok_or_else(|| bad_request(format!("the body needs the string \"{name}\"")))
     };
 
+    // Replicas that take turns at a blocker can each skip it.
+    if connector.blockers().is_empty() {
+        require_own(&state, &connector)?;
+    }
     let skip = connector.skip_blocker(field("id")?, field("table")?, field("reason")?);
     skip.await
         .map_err(|refusal| ApiError(StatusCode::CONFLICT, refusal.to_string()))?;
@@ -118,8 +123,8 @@ async fn restart(
         value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
     };
     let (only_failed, with_tasks) = (is_set("onlyFailed"), is_set("includeTasks"));
-    let status = StatusResponse::new(&connector, &state.worker_id);
-    let is_failed = connector.task_failure().is_some();
+    let status = StatusResponse::new(&connector, state.report_on(&connector));
+    let is_failed = status.has_failed_task();
     request_restart(&state, &connector, only_failed).await?;
     if only_failed && !is_failed {
         return Ok(json(StatusCode::ACCEPTED, &status));

@@ -238,7 +238,7 @@ pub(super) async fn stop(client: Requester, Path(name): Path<String>) -> ApiResu
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// Empties the list of topics in this process. Without a worker, responds as Connect does when
+/// Empties the list of topics. Without a worker, responds as Connect does when
 /// `topic.tracking.allow.reset` is false.
 pub(super) async fn reset_topics(client: Requester, Path(name): Path<String>) -> ApiResult {
     if client.state.registrar.is_none() {
@@ -247,7 +247,11 @@ pub(super) async fn reset_topics(client: Requester, Path(name): Path<String>) ->
     }
     (client.state.access).check_control(client.peer.ip(), &client.headers)?;
     if let Some(connector) = client.state.connector(&name) {
+        super::require_own(&client.state, &connector)?;
         *connector.reset_topics() = connector.events_by_topic();
+        if let Some(worker) = client.state.monitor.worker() {
+            worker.reports().reset_topics(&name);
+        }
     }
     Ok(StatusCode::ACCEPTED.into_response())
 }

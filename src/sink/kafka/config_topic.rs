@@ -71,12 +71,16 @@ impl KafkaConfigTopic {
     }
 
     /// Returns the reader, which the caller puts back if it has worked.
-    async fn take_reader(&self) -> Result<KafkaReader, BrokerError> {
+    pub(super) async fn take_reader(&self) -> Result<KafkaReader, BrokerError> {
         let kept = self.reader.lock().await.take();
         match kept {
             Some(reader) => Ok(reader),
             None => KafkaReader::open_with(self.login.clone(), TIMEOUT, None).await,
         }
+    }
+
+    pub(super) async fn keep_reader(&self, reader: KafkaReader) {
+        *self.reader.lock().await = Some(reader);
     }
 
     /// Creates a topic, or checks that the existing one does not delete old records.
@@ -142,7 +146,7 @@ impl ConfigTopic for KafkaConfigTopic {
     async fn read(&self, from: i64) -> Result<ConfigTail, BrokerError> {
         let reader = self.take_reader().await?;
         let tail = reader.read_tail(&self.name, from).await?;
-        *self.reader.lock().await = Some(reader);
+        self.keep_reader(reader).await;
 
         tail.ok_or_else(|| {
             BrokerError::refusal(
@@ -186,7 +190,7 @@ impl ConfigTopic for KafkaConfigTopic {
     async fn is_connect_active(&self) -> Result<bool, BrokerError> {
         let reader = self.take_reader().await?;
         let has_workers = reader.has_workers(&self.group, &self.name).await?;
-        *self.reader.lock().await = Some(reader);
+        self.keep_reader(reader).await;
 
         has_workers.ok_or_else(|| {
             let denial = RDKafkaErrorCode::GroupAuthorizationFailed;

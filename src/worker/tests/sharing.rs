@@ -1,5 +1,6 @@
 //! Replicas that share their connectors, judged by who holds the slots.
 
+mod answers;
 mod deployment;
 mod world;
 

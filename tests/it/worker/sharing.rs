@@ -1,15 +1,20 @@
 //! Replicas that share a worker's connectors through a consumer group.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
+use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
+use tokio_postgres::Client;
+use tokio_util::sync::CancellationToken;
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::TIMER_SPEEDUP_VAR;
 use crate::support::services::{DedicatedPostgres, Services};
 use crate::support::worker::{Worker, WorkerSetup, example_connector};
-use crate::support::workload::{Workload, verify_delivery};
+use crate::support::workload::verify_delivery;
 use crate::support::{eventually, topic};
+
+const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
 
 /// Returns a worker whose replicas divide an offsets topic like Kafka Connect's.
 async fn sharing_worker(database: &TestDatabase, partitions: i32) -> WorkerSetup {
@@ -17,6 +22,8 @@ async fn sharing_worker(database: &TestDatabase, partitions: i32) -> WorkerSetup
     let offsets = setup.environment["OFFSET_STORAGE_TOPIC"].clone();
     let compacted = [("cleanup.policy", "compact")];
     topic::create_with_config(&database.services.kafka, &offsets, partitions, &compacted).await;
+    setup.set("KEY_CONVERTER", STRING_CONVERTER);
+    setup.set("VALUE_CONVERTER", STRING_CONVERTER);
     setup.set("CONNECT_OUTBOXD_SHARING_TOPIC", &offsets);
     setup
 }
@@ -64,6 +71,21 @@ async fn wait_for_balance(replicas: &[Worker], connectors: usize) -> Vec<BTreeSe
     .await
 }
 
+/// Writes numbered events, and returns their IDs. `Workload` is too fast to be sent thirty times.
+async fn write_until(stop: CancellationToken, session: Client) -> HashSet<String> {
+    let sql = "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
+               SELECT gen_random_uuid(), 'load', 'k' || key, 'Counted', jsonb_build_object('n', $1::int)
+               FROM generate_series(1, 4) AS key RETURNING id::text";
+    let mut rate = tokio::time::interval(Duration::from_millis(100));
+    let mut written = HashSet::new();
+    for number in (1_i32..).take_while(|_| !stop.is_cancelled()) {
+        rate.tick().await;
+        let rows = session.query(sql, &[&number]).await.unwrap();
+        written.extend(rows.iter().map(|row| row.get::<_, String>(0)));
+    }
+    written
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn second_replica_gets_a_connector_and_nothing_is_repeated() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
@@ -77,7 +99,7 @@ async fn second_replica_gets_a_connector_and_nothing_is_repeated() {
     let first = database.insert_unchecked_event("CLM-1", "{}").await;
 
     replicas.push(setup.start().await);
-    wait_for_balance(&replicas, 2).await;
+    let parts = wait_for_balance(&replicas, 2).await;
     let second = database.insert_unchecked_event("CLM-1", "{}").await;
 
     let ids = [first, second].map(|id| id.to_string());
@@ -88,6 +110,30 @@ async fn second_replica_gets_a_connector_and_nothing_is_repeated() {
         });
         assert_eq!(Vec::from_iter(records.iter().map(|it| it.id())), ids);
     }
+
+    let moved = parts[1].first().unwrap();
+    let runner = &replicas[1].api.address;
+    let path = |resource| format!("/connectors/{moved}/{resource}");
+    eventually("the replicas give the same answers", async || {
+        let mut answers = Vec::new();
+        for replica in &replicas {
+            let status = replica.api.get(&path("status")).await;
+            let topics = replica.api.get(&path("topics")).await;
+            answers.push([status, topics, replica.api.get(&path("offsets")).await]);
+        }
+
+        let [status, topics, offsets] = &answers[0];
+        let is_complete = status["tasks"][0]["worker_id"] == *runner
+            && topics[moved]["topics"] == json!([format!("{}.{moved}", database.name)])
+            && offsets["offsets"][0]["offset"]["lsn"].is_u64();
+        (is_complete && answers[0] == answers[1]).then_some(())
+    })
+    .await;
+
+    let skip = json!({"id": ids[0], "table": "public.outbox", "reason": "a test"});
+    let (code, refusal) = replicas[0].api.request("POST", &path("skip"), &skip).await;
+    assert_eq!(code, 409);
+    assert!(refusal["message"].as_str().unwrap().contains(runner));
 
     let check = setup.run_command(&["check"]);
     assert!(check.stdout.contains("too few partitions"), "{check}");
@@ -114,7 +160,8 @@ async fn thirty_connectors_survive_a_rolling_update_and_a_kill() {
         register(&replicas[0], &database, name).await;
     }
     wait_for_balance(&replicas, CONNECTORS).await;
-    let load = Workload::start_throttled(&database, 1).await;
+    let stop = CancellationToken::new();
+    let load = tokio::spawn(write_until(stop.clone(), database.open_session().await));
     for _ in 0..2 {
         replicas.push(setup.start().await);
     }
@@ -139,7 +186,8 @@ async fn thirty_connectors_survive_a_rolling_update_and_a_kill() {
     replicas.remove(0).process.kill();
     wait_for_balance(&replicas, CONNECTORS).await;
 
-    let written = load.finish(&database).await;
+    stop.cancel();
+    let written = load.await.unwrap();
     let last = database.insert_unchecked_event("CLM-1", "{}").await;
     let mut duplicates = 0;
     for (name, planned) in topics.iter().zip(before_kill) {

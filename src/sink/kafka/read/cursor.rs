@@ -54,6 +54,12 @@ impl PartitionCursor {
         }
     }
 
+    /// Leaves out the records before an offset.
+    pub(super) fn skip_to(&mut self, offset: i64) {
+        self.unread.start = self.unread.start.max(offset);
+        self.is_finished = self.unread.is_empty();
+    }
+
     /// Moves past a record. Returns whether the record is in the range.
     pub(super) fn advance(&mut self, offset: i64, timestamp: impl FnOnce() -> Option<i64>) -> bool {
         if !self.has_seen_record

@@ -18,8 +18,8 @@ use crate::sink::kafka::blocking::run_blocking;
 use crate::sink::kafka::inspect::cancellable_metadata;
 use crate::sink::kafka::working_login::WorkingLogin;
 use crate::sink::{
-    BrokerError, BrokerErrorKind, ConfigRecord, ConfigTail, KafkaOptions, ReadLimits, RecordRange,
-    RecordSource, TopicState, Visitor,
+    BrokerError, BrokerErrorKind, ConfigRecord, ConfigTail, ConsumedRecord, KafkaOptions, Offsets,
+    ReadLimits, RecordRange, RecordSource, TimeWindow, TopicState, Visitor,
 };
 
 /// A reader of any number of topics. It has a client only during a read.
@@ -163,14 +163,47 @@ impl KafkaReader {
                     None,
                 )];
                 fetch(operation, &mut cursors, &mut |record| {
-                    let key = String::from_utf8_lossy(record.key().unwrap_or_default()).into();
-                    let value = record.value().map(<[u8]>::to_vec);
-                    tail.records
-                        .push((record.offset(), ConfigRecord { key, value }));
+                    tail.records.push((record.offset(), copy_record(record)));
                     ControlFlow::Continue(())
                 })?;
             }
             Ok(Some(tail))
+        });
+        read.await.map_err(|error| self.explain(&error))
+    }
+
+    /// Reads the records of a topic from both a time and an offset. Also returns the end offsets.
+    pub(crate) async fn read_since(
+        &self,
+        topic: &str,
+        since: i64,
+        from: Offsets,
+    ) -> Result<(Vec<ConfigRecord>, Offsets), BrokerError> {
+        let window = TimeWindow {
+            since: Some(since),
+            ..TimeWindow::default()
+        };
+        let spans = BTreeMap::from([(topic.to_owned(), RecordRange::Time(window))]);
+        let read = self.run(move |operation| {
+            let mut cursors = operation.plan(&spans)?;
+            let mut ends = Offsets::new();
+            for cursor in &mut cursors {
+                let (number, end) = (cursor.partition.1, cursor.state.end_offset);
+                // An offset past the end is one of a topic that has been created again.
+                let start = from.get(&number).filter(|start| **start <= end);
+                cursor.skip_to(start.copied().unwrap_or_default());
+                ends.insert(number, end);
+            }
+
+            let mut records = Vec::new();
+            cursors.retain(|cursor| !cursor.is_finished);
+            if !cursors.is_empty() {
+                fetch(operation, &mut cursors, &mut |record| {
+                    records.push(copy_record(record));
+                    ControlFlow::Continue(())
+                })?;
+            }
+            Ok((records, ends))
         });
         read.await.map_err(|error| self.explain(&error))
     }
@@ -244,6 +277,13 @@ impl RecordSource for KafkaReader {
             };
         }
         Ok(topics)
+    }
+}
+
+fn copy_record(record: &ConsumedRecord<'_>) -> ConfigRecord {
+    ConfigRecord {
+        key: String::from_utf8_lossy(record.key().unwrap_or_default()).into(),
+        value: record.value().map(<[u8]>::to_vec),
     }
 }
 

@@ -9,7 +9,8 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::world::{Fault, Link, Slot, World};
-use crate::ops::{ConnectorInfo, Monitor};
+use crate::model::AdvertisedAddress;
+use crate::ops::{ConnectorInfo, ConnectorReport, Monitor};
 use crate::relay::RunFailure;
 use crate::worker::records::Update;
 use crate::worker::tests::peers::load_worker;
@@ -29,6 +30,16 @@ pub(super) struct Replica {
 impl Replica {
     pub(super) fn set_fault(&self, fault: Option<Fault>) {
         *self.link.fault.lock() = fault;
+    }
+
+    pub(super) fn worker_id(&self) -> String {
+        format!("replica-{}:8083", self.link.id)
+    }
+
+    /// Returns what the replica's API says about a connector.
+    pub(super) fn answer(&self, name: &str) -> ConnectorReport {
+        let connector = self.monitor.find(name).unwrap();
+        self.monitor.report_on(&connector, "unknown")
     }
 
     pub(super) async fn stop(self) {
@@ -90,12 +101,18 @@ impl Deployment {
             id: self.random.u32(..),
             world: Arc::clone(&self.world),
             fault: Mutex::new(fault),
+            status_position: Mutex::default(),
             relays: Mutex::default(),
         });
         let mut worker = load_worker();
         worker.settings.topic = link.clone();
         if is_sharing {
             worker.settings.replicas = Some(link.clone());
+            let address = AdvertisedAddress {
+                host: Some(format!("replica-{}", link.id)),
+                port: Some(8083),
+            };
+            worker.settings.statuses = Some((link.clone(), address));
         }
 
         let monitor = Monitor::new("test");

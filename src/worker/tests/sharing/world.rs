@@ -13,7 +13,9 @@ use crate::config::{ConfigErrors, Connector, LoadedConnector};
 use crate::model::finding::Finding;
 use crate::model::{Cause, Problem, SlotView, SubmittedConfig};
 use crate::ops::ConnectorStatus;
-use crate::sink::{BrokerError, ConfigRecord, ConfigTail, ConfigTopic, GroupView, ReplicaGroup};
+use crate::sink::{
+    BrokerError, ConfigRecord, ConfigTail, ConfigTopic, GroupView, ReplicaGroup, StatusTopic,
+};
 use crate::worker::host::{CallError, ProcessExit, WorkerHost};
 use crate::worker::tests::peers::load_connector;
 use crate::worker::tests::topic::Topic;
@@ -30,6 +32,7 @@ pub(super) enum Fault {
     /// The replica reaches no broker. As in production, it keeps the slots that it has.
     CutOff,
     DeniedGroup,
+    DeniedStatusTopic,
     NoDatabase,
     /// A relay can stand by, but fails as soon as it has the slot.
     FailsOnTakeover,
@@ -51,6 +54,9 @@ pub(super) struct Slot {
 #[derive(Default)]
 pub(super) struct World {
     pub(super) configs: Topic,
+    pub(super) statuses: Topic,
+    /// The number of requests that the brokers have denied.
+    pub(super) denials: usize,
     pub(super) slots: BTreeMap<String, Slot>,
     /// The note of each member of the group, and the time of its last heartbeat.
     members: BTreeMap<u32, (String, Instant)>,
@@ -61,6 +67,8 @@ pub(super) struct Link {
     pub(super) id: u32,
     pub(super) world: Arc<Mutex<World>>,
     pub(super) fault: Mutex<Option<Fault>>,
+    /// The offset of the next record in the status topic.
+    pub(super) status_position: Mutex<i64>,
     /// The relays that are running, whether or not they deliver.
     pub(super) relays: Mutex<BTreeMap<String, ConnectorStatus>>,
 }
@@ -188,6 +196,30 @@ impl ReplicaGroup for Link {
 
     async fn check(&self) -> Finding {
         unimplemented!("only `outboxd check` calls this")
+    }
+}
+
+#[async_trait]
+impl StatusTopic for Link {
+    async fn read_recent(&self, _: Duration) -> Result<Vec<ConfigRecord>, BrokerError> {
+        self.reach_brokers()?;
+        let mut world = self.world.lock();
+        if self.has(Fault::DeniedStatusTopic) {
+            world.denials += 1;
+            return Err(BrokerError::refusal("denied"));
+        }
+
+        let start = std::mem::replace(&mut *self.status_position.lock(), world.statuses.end);
+        let records = world.statuses.read(start).records.into_iter();
+        Ok(records.map(|(_, record)| record).collect())
+    }
+
+    async fn write(&self, records: Vec<ConfigRecord>) -> Result<(), BrokerError> {
+        // Another replica can write between this one's read and write.
+        sleep(STEP).await;
+        self.reach_brokers()?;
+        self.world.lock().statuses.append(records);
+        Ok(())
     }
 }
 
