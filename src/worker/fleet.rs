@@ -7,7 +7,7 @@ use super::member::{Launcher, Member, Task};
 use super::offsets::Offsets;
 use super::plan::{self, Candidate, Mode};
 use super::reporter::Reporter;
-use super::sharing::Sharing;
+use super::sharing::ConnectorSharing;
 use super::store::{Restarts, StoredConnector};
 use crate::config::Connector;
 use crate::driver;
@@ -21,7 +21,7 @@ pub(super) struct Fleet {
     /// The reserved names that are also in the topic, and have been logged.
     shadowed: BTreeSet<String>,
     abandoned: AbandonedSlots,
-    sharing: Option<Sharing>,
+    sharing: Option<ConnectorSharing>,
     reporter: Option<Reporter>,
     pub(super) offsets: Offsets,
 }
@@ -52,7 +52,12 @@ impl Fleet {
             members,
             shadowed: BTreeSet::new(),
             abandoned: AbandonedSlots::new(&launcher.host, &launcher.monitor),
-            sharing: launcher.config.settings.replicas.clone().map(Sharing::new),
+            sharing: launcher
+                .config
+                .settings
+                .replicas
+                .clone()
+                .map(ConnectorSharing::new),
             reporter: statuses.map(start_reporter),
             offsets: Offsets::default(),
             launcher,

@@ -27,7 +27,7 @@ const FAILURE_TIME: Duration = Duration::from_secs(15);
 /// The time of steady delivery after which a takeover counts as successful.
 const PROBATION_TIME: Duration = Duration::from_secs(300);
 
-pub(super) struct Sharing {
+pub(super) struct ConnectorSharing {
     group: Arc<dyn ReplicaGroup>,
     /// Whether a registered connector has run. The replica joins only then, so it first tries every
     /// connector, and one that cannot reach their databases does not become ready.
@@ -54,7 +54,7 @@ enum TakeoverOutcome {
     Failed,
 }
 
-impl Sharing {
+impl ConnectorSharing {
     pub(super) fn new(group: Arc<dyn ReplicaGroup>) -> Self {
         Self {
             group,
