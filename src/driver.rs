@@ -31,7 +31,7 @@ pub(crate) use check::{check_connector, would_fall_back};
 pub(crate) use command::{CommandError, Output};
 pub(crate) use dead_rows::DeadRows;
 pub(crate) use interface::{SkipTarget, SourceDriver};
-pub(crate) use run::{ThreadFailure, run, run_all, run_alone, run_among_others};
+pub(crate) use run::{CLOSING_GRACE, ThreadFailure, run, run_all, run_alone, run_among_others};
 pub(crate) use setup::SetupRequest;
 pub(crate) use status::SourceBacklog;
 pub(crate) use takeover::{Predecessor, Takeover};

@@ -6,7 +6,7 @@ mod thread;
 use std::time::Duration;
 
 pub(crate) use all::{run_all, run_among_others};
-pub(crate) use thread::{ThreadFailure, run_alone};
+pub(crate) use thread::{CLOSING_GRACE, ThreadFailure, run_alone};
 
 use super::select;
 use crate::config::Connector;

@@ -429,6 +429,7 @@ mod tests {
             config: Default::default(),
             version: 0,
             state: None,
+            is_left: false,
             last_confirmed: None,
         });
         connector.set_paused();

@@ -79,6 +79,8 @@ pub(crate) enum Registration {
         version: i64,
         /// The state of a connector that does not run.
         state: Option<IdleState>,
+        /// Whether this replica leaves the connector to another.
+        is_left: bool,
         /// The position that the same configuration confirmed before it was stopped or restarted.
         last_confirmed: Option<Lsn>,
     },

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -56,15 +56,19 @@ struct Board {
     /// `None` without a status topic.
     advertised: Option<AdvertisedAddress>,
     listener: Option<SocketAddr>,
-    /// The latest report on each connector unless it is this replica's, and the time of its arrival.
-    foreign: BTreeMap<String, (ConnectorReport, Instant)>,
+    /// The Unix time at which this replica started.
+    started_at: Duration,
+    /// The latest report on each connector unless it is this replica's, and the Unix time of its write.
+    foreign: BTreeMap<String, (ConnectorReport, Duration)>,
     /// The topics that one version of each connector has used in any replica.
     topics: BTreeMap<String, (Option<i64>, BTreeSet<String>)>,
 }
 
 impl ReportBoard {
     pub(crate) fn enable(&self, advertised: AdvertisedAddress) {
-        self.0.lock().advertised = Some(advertised);
+        let mut board = self.0.lock();
+        board.advertised = Some(advertised);
+        board.started_at = clock::unix_time();
     }
 
     pub(super) fn set_listener(&self, address: SocketAddr) {
@@ -85,34 +89,42 @@ impl ReportBoard {
         Some(address.to_string())
     }
 
-    /// Records another replica's report, or with `None`, that the latest record is no such report.
-    pub(crate) fn set_foreign(&self, name: &str, report: Option<ConnectorReport>) {
+    /// Records another replica's report and the Unix time of its write, or with `None`, that the
+    /// latest record is no such report.
+    pub(crate) fn set_foreign(&self, name: &str, report: Option<(ConnectorReport, Duration)>) {
         let mut board = self.0.lock();
-        let Some(report) = report else {
+        let Some((report, written_at)) = report else {
             board.foreign.remove(name);
             return;
         };
 
         let topics = (report.version, report.topics.iter().cloned().collect());
         board.topics.insert(name.to_owned(), topics);
-        board
-            .foreign
-            .insert(name.to_owned(), (report, clock::now()));
+        // The other replica's clock can be ahead.
+        let written_at = written_at.min(clock::unix_time());
+        board.foreign.insert(name.to_owned(), (report, written_at));
+    }
+
+    /// Returns whether another replica's report was written before this replica started.
+    pub(super) fn predates_start(&self, name: &str) -> bool {
+        let board = self.0.lock();
+        let foreign = board.foreign.get(name);
+        foreign.is_some_and(|(_, written_at)| *written_at < board.started_at)
     }
 
     /// Returns the report of another replica that is involved with this version of the connector.
     pub(crate) fn foreign(&self, name: &str, version: Option<i64>) -> Option<ConnectorReport> {
-        let (report, received_at) = self.0.lock().foreign.get(name)?.clone();
-        let is_current = report.version == version && clock::elapsed(received_at) < MAX_REPORT_AGE;
+        let (report, written_at) = self.0.lock().foreign.get(name)?.clone();
+        let is_current = report.version == version && is_recent(written_at);
         (is_current && report.involvement != Involvement::Absent).then_some(report)
     }
 
     /// Forgets the connectors that are gone.
     pub(crate) fn retain(&self, exists: impl Fn(&str) -> bool) {
         let mut board = self.0.lock();
-        board.foreign.retain(|name, (_, received_at)| {
-            exists(name) || clock::elapsed(*received_at) < MAX_REPORT_AGE
-        });
+        board
+            .foreign
+            .retain(|name, (_, written_at)| exists(name) || is_recent(*written_at));
 
         let Board {
             foreign, topics, ..
@@ -135,6 +147,10 @@ impl ReportBoard {
     pub(super) fn reset_topics(&self, name: &str) {
         self.0.lock().topics.remove(name);
     }
+}
+
+fn is_recent(written_at: Duration) -> bool {
+    clock::unix_time().saturating_sub(written_at) < MAX_REPORT_AGE
 }
 
 fn host_name() -> String {

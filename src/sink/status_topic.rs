@@ -8,7 +8,7 @@ use super::{BrokerError, ConfigRecord};
 
 /// Access to a worker's status topic. Delivery never depends on it.
 ///
-/// An error is not final. Its kind is `Refused` if a permission or the topic's settings are at fault.
+/// An error is not final. Its kind is `Refused` only if a permission is missing.
 #[async_trait]
 pub(crate) trait StatusTopic: Send + Sync {
     /// Returns the records that no earlier call has returned, up to this age. Those of one key are in

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tokio::time::Instant;
+
 use super::idle_slots::AbandonedSlots;
 use super::member::{Launcher, Member, Task};
 use super::offsets::Offsets;
@@ -107,29 +109,31 @@ impl Fleet {
         }
         let mut modes = self.plan(stored, obstacle.is_none());
         if let Some(sharing) = &mut self.sharing {
-            sharing.divide(&self.members, &mut modes, obstacle.is_none());
+            sharing.divide(&self.members, &mut modes, obstacle);
         }
 
         let mut ending = Vec::new();
-        for (name, member) in &self.members {
-            let is_ending = |task: &&Task| task.is_outdated || modes.get(name) != Some(&task.mode);
-            let task = member.task.as_ref().filter(is_ending);
+        for (name, member) in &mut self.members {
             if member.is_running() && modes.get(name) == Some(&Mode::Elsewhere) {
                 self.offsets.on_handover();
             }
-            ending.extend(
-                task.inspect(|it| it.stop.cancel())
-                    .map(|it| it.finished.clone()),
-            );
+            if let Some(task) = &mut member.task
+                && !task.fits(modes.get(name), obstacle)
+            {
+                task.stop.cancel();
+                ending.push(task);
+            }
         }
         // The memory and the slots must be free before anything starts.
-        for finished in ending {
-            finished.cancelled().await;
+        let stopped_at = Instant::now();
+        for task in ending {
+            task.wait_for_end(stopped_at).await;
         }
         self.collect_offsets();
         let members = std::mem::take(&mut self.members).into_iter();
         let deleted;
-        (self.members, deleted) = members.partition(|(name, _)| modes.contains_key(name));
+        (self.members, deleted) =
+            members.partition(|(name, member)| modes.contains_key(name) || member.is_stopping());
         for (name, member) in deleted {
             tracing::info!(connector = name, "The connector has been deleted.");
             self.abandoned.add(member.slot_access().cloned());
@@ -152,8 +156,10 @@ impl Fleet {
         for member in self.members.values() {
             self.launcher.resize(member, shares);
         }
-        for ((name, member), mode) in self.members.iter_mut().zip(modes.into_values()) {
-            self.launcher.apply(name, member, (mode, shares), obstacle);
+        for (name, mode) in modes {
+            if let Some(member) = self.members.get_mut(&name).filter(|it| !it.is_stopping()) {
+                self.launcher.apply(&name, member, (mode, shares), obstacle);
+            }
         }
     }
 

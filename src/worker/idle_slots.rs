@@ -1,4 +1,4 @@
-//! Watches the replication slots of stopped, refused and deleted connectors, which go on retaining WAL.
+//! Watches the replication slots of stopped, held, refused and deleted connectors, which go on retaining WAL.
 //!
 //! The config topic does not keep a deleted connector, so its watch ends with the process.
 
@@ -102,7 +102,7 @@ async fn watch(host: Arc<dyn WorkerHost>, former: Connector, monitor: Monitor) {
     }
 }
 
-/// Reports the slot of a stopped or refused connector as its relay would. Runs until dropped.
+/// Reports the slot of a connector that does not run, as its relay would. Runs until dropped.
 pub(super) async fn watch_stopped(
     host: &dyn WorkerHost,
     config: &Connector,

@@ -1,8 +1,10 @@
 //! One connector of a worker: its configuration, and the thread or the status that stands for it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::host::{CallError, ProcessExit, WorkerHost};
@@ -48,12 +50,46 @@ pub(super) struct LoadFailure {
 pub(super) struct Task {
     pub(super) mode: Mode,
     pub(super) status: ConnectorStatus,
-    /// Whether the member has been loaded again since the task started.
+    /// Whether the member has been loaded again since the task started, or its stop is overdue.
     pub(super) is_outdated: bool,
+    pub(super) is_watching_slot: bool,
+    /// The time for which the worker waits for a stop. It is zero once that has passed in vain.
+    pub(super) patience: Duration,
     /// The key of Debezium's offset, and the position that was last passed on for it.
     pub(super) offset: Option<(OffsetKey, Option<Lsn>)>,
     pub(super) stop: CancellationToken,
     pub(super) finished: CancellationToken,
+}
+
+impl Task {
+    /// Returns whether the task can go on in this mode, which is `None` after a deletion.
+    pub(super) fn fits(&self, mode: Option<&Mode>, obstacle: Option<&Problem>) -> bool {
+        !self.is_outdated
+            && mode == Some(&self.mode)
+            && self.is_watching_slot == needs_slot_watch(&self.mode, obstacle)
+    }
+
+    /// Waits for a stopped task, but not for a stalled one, which would hold up all other changes.
+    pub(super) async fn wait_for_end(&mut self, stopped_at: Instant) {
+        if self.patience.is_zero() {
+            return;
+        }
+
+        let deadline = stopped_at + self.patience;
+        let has_ended = timeout_at(deadline, self.finished.cancelled())
+            .await
+            .is_ok();
+        if !has_ended {
+            tracing::warn!(
+                connector = self.status.name(),
+                "The connector has not stopped within {} s, and changes to it wait until it has. If \
+                 it does not, restart the process.",
+                self.patience.as_secs()
+            );
+            self.patience = Duration::ZERO;
+            self.is_outdated = true;
+        }
+    }
 }
 
 impl Member {
@@ -68,6 +104,12 @@ impl Member {
     pub(super) fn is_running(&self) -> bool {
         let task = self.task.as_ref();
         task.is_some_and(|task| task.mode == Mode::Run && !task.is_outdated)
+    }
+
+    /// Returns whether the task has been told to stop, and may still have its thread.
+    pub(super) fn is_stopping(&self) -> bool {
+        let task = self.task.as_ref();
+        task.is_some_and(|task| task.stop.is_cancelled() && !task.finished.is_cancelled())
     }
 
     pub(super) fn standing(&self) -> Standing {
@@ -148,7 +190,7 @@ impl Launcher {
             _ => member.target == TargetState::Paused,
         };
         if member.task.as_ref().is_none_or(|it| it.stop.is_cancelled()) {
-            let task = self.launch(name, member, (mode, shares), is_paused);
+            let task = self.launch(name, member, (mode, shares), is_paused, obstacle);
             self.remove(member.task.replace(task));
         }
         let Some(task) = &member.task else { return };
@@ -195,6 +237,7 @@ impl Launcher {
         member: &Member,
         (mode, shares): (Mode, usize),
         is_paused: bool,
+        obstacle: Option<&Problem>,
     ) -> Task {
         let config = member.loaded.as_ref().ok();
         let config = config.map(|config| self.config.fit(config, shares));
@@ -216,13 +259,18 @@ impl Launcher {
                 version,
                 config: mask_secrets(&member.submitted),
                 state: describe(mode, &status),
+                is_left,
                 last_confirmed: previous.and_then(|task| task.status.confirmed()),
             },
         });
+        let is_watching_slot = needs_slot_watch(&mode, obstacle);
+        let shutdown_timeout = config.as_ref().map(|it| it.delivery.shutdown_timeout);
         let task = Task {
             mode,
             status: status.clone(),
             is_outdated: false,
+            is_watching_slot,
+            patience: shutdown_timeout.unwrap_or_default() + driver::CLOSING_GRACE,
             offset: member
                 .version
                 .and(config.as_ref())
@@ -245,7 +293,7 @@ impl Launcher {
                         let _ = exits.try_send(exit);
                     }
                 }
-                (Mode::Stopped | Mode::Refused(_), Some(config)) => {
+                (_, Some(config)) if is_watching_slot => {
                     let watch = watch_stopped(&*host, &config, &status);
                     status.alive_during(stop.run_until_cancelled(watch)).await;
                 }
@@ -253,6 +301,16 @@ impl Launcher {
             }
         });
         task
+    }
+}
+
+/// Returns whether the connector's slot may have no reader that reports on it.
+fn needs_slot_watch(mode: &Mode, obstacle: Option<&Problem>) -> bool {
+    match mode {
+        Mode::Stopped | Mode::Refused(_) => true,
+        // An active Kafka Connect worker reads the slot.
+        Mode::Held => obstacle.is_some_and(|it| it.cause != Cause::SourceInUse),
+        Mode::Run | Mode::Elsewhere | Mode::Reserved => false,
     }
 }
 

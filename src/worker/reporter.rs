@@ -95,6 +95,7 @@ impl Reporter {
 
 impl ReportExchange {
     async fn run(&mut self) {
+        let mut is_logged = false;
         loop {
             let outcome = self.exchange().await;
             let interval = match &outcome {
@@ -102,8 +103,17 @@ impl ReportExchange {
                 Err(error) if error.kind == BrokerErrorKind::Refused => DENIED_INTERVAL,
                 Err(_) => scale_interval(RETRY_INTERVAL),
             };
-            if let Err(error) = outcome {
-                tracing::debug!("Cannot use the status topic: {error}");
+            match outcome {
+                Ok(()) => is_logged = false,
+                Err(error) if is_logged || error.kind == BrokerErrorKind::Refused => {
+                    tracing::debug!("Cannot use the status topic: {error}");
+                }
+                Err(error) => {
+                    is_logged = true;
+                    tracing::info!(
+                        "Cannot use the status topic, so the replicas' answers can differ: {error}"
+                    );
+                }
             }
             sleep(interval).await;
         }
@@ -136,7 +146,7 @@ impl ReportExchange {
 
         for (name, report) in records.iter().filter_map(decode) {
             match report {
-                Some(own) if Some(&own.worker_id) == own_id.as_ref() => {
+                Some((own, _)) if Some(&own.worker_id) == own_id.as_ref() => {
                     board.set_foreign(name, None);
                     // It can follow a record that another replica wrote at the same time.
                     if own.involvement == Involvement::Absent {

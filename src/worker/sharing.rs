@@ -15,7 +15,7 @@ use super::member::Member;
 use super::plan::Mode;
 use super::preference::{hash, map_to_partitions};
 use super::store::Restarts;
-use crate::model::TargetState;
+use crate::model::{Cause, Problem, TargetState};
 use crate::ops::Standing;
 use crate::sink::{GroupView, ReplicaGroup};
 
@@ -26,12 +26,17 @@ const RESERVATION_TIME: Duration = Duration::from_secs(20);
 const FAILURE_TIME: Duration = Duration::from_secs(15);
 /// The time of steady delivery after which a takeover counts as successful.
 const PROBATION_TIME: Duration = Duration::from_secs(300);
+/// The time without the group and the brokers after which a replica gives its sources up.
+const CUT_OFF_TIME: Duration = Duration::from_secs(35);
 
 pub(super) struct ConnectorSharing {
     group: Arc<dyn ReplicaGroup>,
     /// Whether a registered connector has run. The replica joins only then, so it first tries every
     /// connector, and one that cannot reach their databases does not become ready.
     has_joined: bool,
+    /// Whether the last view of the group had other replicas.
+    has_peers: bool,
+    cut_off_since: Option<Instant>,
     connectors: BTreeMap<String, History>,
 }
 
@@ -59,6 +64,8 @@ impl ConnectorSharing {
         Self {
             group,
             has_joined: false,
+            has_peers: false,
+            cut_off_since: None,
             connectors: BTreeMap::new(),
         }
     }
@@ -68,9 +75,11 @@ impl ConnectorSharing {
         &mut self,
         members: &BTreeMap<String, Member>,
         modes: &mut BTreeMap<String, Mode>,
-        may_start: bool,
+        obstacle: Option<&Problem>,
     ) {
         let view = self.group.view();
+        let may_start = obstacle.is_none();
+        let is_cut_off = self.track_cut_off(view.as_ref(), obstacle);
         let shared = members.iter().filter(|(name, member)| {
             let is_registered = member.version.is_some() && modes.contains_key(*name);
             is_registered && member.target != TargetState::Stopped
@@ -88,6 +97,14 @@ impl ConnectorSharing {
                 continue;
             };
             self.has_joined |= *mode == Mode::Run;
+            // A connector with other brokers than the worker's may still deliver.
+            if is_cut_off && *mode == Mode::Run && member.standing() == Standing::Unable {
+                tracing::warn!(
+                    connector = name,
+                    "Stopping until the brokers respond, so that another replica can take over."
+                );
+                *mode = Mode::Held;
+            }
 
             let mut history = History::continued(histories.remove(name), member);
             let claim = format!("{:x}", hash(name));
@@ -107,6 +124,19 @@ impl ConnectorSharing {
         if self.has_joined {
             self.group.publish(claims.join(" "));
         }
+    }
+
+    /// Returns whether this replica has lost the brokers for long, while others may still have them.
+    fn track_cut_off(&mut self, view: Option<&GroupView>, obstacle: Option<&Problem>) -> bool {
+        if let Some(view) = view {
+            self.has_peers = view.owned.len() < view.partitions;
+        }
+
+        let lacks_brokers = obstacle.is_some_and(|it| it.cause == Cause::BrokerUnavailable);
+        let since = self.cut_off_since.unwrap_or_else(Instant::now);
+        let is_cut_off = self.has_peers && view.is_none() && lacks_brokers;
+        self.cut_off_since = is_cut_off.then_some(since);
+        is_cut_off && since.elapsed() >= CUT_OFF_TIME
     }
 
     pub(super) async fn leave(&self) {

@@ -2,9 +2,12 @@
 //!
 //! A connector's record also has the whole report, in a field that Connect ignores.
 
-use serde::Deserialize;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::clock;
 use crate::ops::{ConnectorReport, ReportedState};
 use crate::sink::ConfigRecord;
 
@@ -13,7 +16,15 @@ const TASK: &str = "status-task-";
 
 #[derive(Deserialize)]
 struct Extension {
-    outboxd: ConnectorReport,
+    outboxd: DatedReport,
+}
+
+#[derive(Serialize, Deserialize)]
+struct DatedReport {
+    #[serde(flatten)]
+    report: ConnectorReport,
+    /// The Unix time of the write, in milliseconds.
+    written_at: u64,
 }
 
 /// Returns the connector's record, which is a tombstone without a report.
@@ -21,7 +32,11 @@ pub(super) fn encode_connector(name: &str, report: Option<&ConnectorReport>) -> 
     let value = report.map(|report| {
         let mut value = encode_state(&report.connector, report);
         if let Some(fields) = value.as_object_mut() {
-            fields.insert("outboxd".to_owned(), json!(report));
+            let dated = DatedReport {
+                report: report.clone(),
+                written_at: u64::try_from(clock::unix_time().as_millis()).unwrap_or_default(),
+            };
+            fields.insert("outboxd".to_owned(), json!(dated));
         }
         value
     });
@@ -34,12 +49,14 @@ pub(super) fn encode_task(name: &str, report: Option<&ConnectorReport>) -> Confi
     to_record(format!("{TASK}{name}-0"), value)
 }
 
-/// Returns the name in a connector's record, and its report if outboxd has written one.
-pub(super) fn decode(record: &ConfigRecord) -> Option<(&str, Option<ConnectorReport>)> {
+/// Returns the name in a connector's record, and its report and Unix time if outboxd has written it.
+pub(super) fn decode(record: &ConfigRecord) -> Option<(&str, Option<(ConnectorReport, Duration)>)> {
     let name = record.key.strip_prefix(CONNECTOR)?;
     let value = record.value.as_deref().unwrap_or_default();
     let extension = serde_json::from_slice::<Extension>(value).ok();
-    Some((name, extension.map(|extension| extension.outboxd)))
+    let dated = extension.map(|extension| extension.outboxd);
+    let report = dated.map(|it| (it.report, Duration::from_millis(it.written_at)));
+    Some((name, report))
 }
 
 fn encode_state(state: &ReportedState, report: &ConnectorReport) -> Value {

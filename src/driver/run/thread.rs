@@ -19,7 +19,7 @@ use crate::panics::{Panic, PanicWatch};
 use crate::relay::{Failure, ProcessMode, RunFailure, Stop, recovery_command};
 
 /// The time that a connector has to close its connections, after its shutdown timeout.
-const CLOSING_GRACE: Duration = Duration::from_secs(10);
+pub(crate) const CLOSING_GRACE: Duration = Duration::from_secs(10);
 
 /// The reason that a connector's thread has ended without being asked to.
 #[derive(Debug)]

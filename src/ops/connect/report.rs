@@ -21,6 +21,12 @@ impl Monitor {
     /// Returns the report of the replica that speaks for the connector, unless that is this one.
     pub(crate) fn foreign_report(&self, connector: &ConnectorStatus) -> Option<ConnectorReport> {
         let (board, own) = self.shared_report(connector)?;
+        // The author of an earlier report may be this replica's dead predecessor.
+        let has_failed = own.task.as_ref().is_some_and(|task| task.state == "FAILED");
+        if has_failed && board.predates_start(connector.name()) {
+            return None;
+        }
+
         let foreign = board.foreign(connector.name(), own.version);
         foreign.filter(|foreign| foreign.involvement >= own.involvement)
     }
@@ -91,8 +97,12 @@ impl ConnectorStatus {
     }
 
     fn involvement(&self, state: &ConnectorHealthState) -> Involvement {
+        let is_left = matches!(
+            self.registration(),
+            Some(Registration::Stored { is_left: true, .. })
+        );
         match state {
-            _ if self.is_on_standby() => Involvement::Absent,
+            _ if is_left || self.is_on_standby() => Involvement::Absent,
             _ if state.is_reading() => Involvement::Reading,
             ConnectorHealthState::Starting(_) if self.counters().is_snapshot_running() => {
                 Involvement::Reading

@@ -6,6 +6,7 @@ use tokio::sync::oneshot;
 
 use crate::clock;
 use crate::model::{Problem, RegisteredSchema, SchemaRequest};
+use crate::panics::inherit_watch;
 use crate::registry::{Access, RegistryClient, RegistryError};
 use crate::translate::avro::SchemaCache;
 
@@ -46,7 +47,7 @@ pub(in crate::relay) async fn request_schema(
     };
 
     let thread = std::thread::Builder::new().name("registry".to_owned());
-    let reason = match thread.spawn(resolve) {
+    let reason = match thread.spawn(inherit_watch(resolve)) {
         Ok(_) => match receiver.await {
             Ok(response) => return response,
             Err(_) => "the request's thread failed".to_owned(),

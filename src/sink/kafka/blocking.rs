@@ -8,6 +8,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
+use crate::panics::inherit_watch;
 use crate::sink::{BrokerError, BrokerErrorKind};
 
 /// The time for which the runtime's shutdown waits for a cancelled call.
@@ -62,10 +63,10 @@ pub(super) async fn run_blocking<T: Send + 'static>(
         running: Some(running),
     };
     let (is_cancelled, runtime) = (Arc::clone(&guard.is_cancelled), Handle::current());
-    let thread = std::thread::Builder::new().spawn(move || {
+    let thread = std::thread::Builder::new().spawn(inherit_watch(move || {
         let (_alive, _context) = (alive, runtime.enter());
         let _ = sender.send(call(&is_cancelled));
-    });
+    }));
     thread.map_err(|error| failure(&error))?;
     let result = result.await;
     guard.running.take();

@@ -7,7 +7,10 @@ use tokio::sync::Mutex;
 
 use super::KafkaConfigTopic;
 use crate::clock;
-use crate::sink::{BrokerError, ConfigRecord, ConfigTopic, Offsets, StatusTopic};
+use crate::sink::{BrokerError, BrokerErrorKind, ConfigRecord, ConfigTopic, Offsets, StatusTopic};
+
+/// How librdkafka and outboxd word a missing permission.
+const DENIAL_PHRASES: [&str; 2] = ["authorization failed", "lacks the permission"];
 
 pub(crate) struct KafkaStatusTopic {
     /// The topic is created and written like a config topic, but can have several partitions.
@@ -32,7 +35,7 @@ impl StatusTopic for KafkaStatusTopic {
         let since = i64::try_from(since).unwrap_or_default();
         let mut position = self.position.lock().await;
 
-        let reader = self.topic.take_reader().await?;
+        let reader = self.topic.take_reader().await.map_err(refuse_only_denial)?;
         let read = reader.read_since(self.topic.name(), since, position.clone());
         let (records, ends) = read.await?;
         self.topic.keep_reader(reader).await;
@@ -42,6 +45,32 @@ impl StatusTopic for KafkaStatusTopic {
     }
 
     async fn write(&self, records: Vec<ConfigRecord>) -> Result<(), BrokerError> {
-        self.topic.append(records).await.map(drop)
+        let outcome = self.topic.append(records).await;
+        outcome.map(drop).map_err(refuse_only_denial)
+    }
+}
+
+/// A config topic also refuses for its settings, and only the text tells that from a denial.
+fn refuse_only_denial(error: BrokerError) -> BrokerError {
+    let text = error.reasons.to_lowercase();
+    let is_denial = DENIAL_PHRASES.iter().any(|phrase| text.contains(phrase));
+    if error.kind == BrokerErrorKind::Refused && !is_denial {
+        return BrokerError::unavailable(error);
+    }
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+
+    use super::*;
+
+    #[test]
+    fn only_a_denial_stays_a_refusal() {
+        let kind = |reason: &str| refuse_only_denial(BrokerError::refusal(reason)).kind;
+        let denial = KafkaError::MessageProduction(RDKafkaErrorCode::TopicAuthorizationFailed);
+        assert_eq!(kind(&denial.to_string()), BrokerErrorKind::Refused);
+        assert_eq!(kind("its cleanup.policy"), BrokerErrorKind::Unreachable);
     }
 }

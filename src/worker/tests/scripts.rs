@@ -187,6 +187,20 @@ async fn stopped_connectors_slot_is_watched() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn held_connectors_slot_is_watched_unless_connect_is_active() {
+    let replica = start_with(&[]).await;
+    let retained = || replica.metric("outboxd_slot_retained_wal_bytes");
+    replica.wait_with(Some(Fault::ConnectWorker)).await;
+    replica.store("a");
+    sleep(INTERVAL).await;
+    assert_ne!(retained().as_deref(), Some("500"));
+
+    replica.wait_with(Some(Fault::UnknownGroup)).await;
+    assert_eq!(retained().as_deref(), Some("500"));
+    replica.finish().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn repeated_registration_restarts_only_a_failed_connector() {
     let replica = start_with(&["a"]).await;
     replica.put("a", "a").await.unwrap();

@@ -58,17 +58,47 @@ async fn killed_replicas_connectors_move_and_get_their_memory() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn replica_that_is_cut_off_takes_nothing_and_repeats_nothing() {
+async fn replica_that_is_cut_off_leaves_its_connectors_to_the_others() {
     let deployment = Deployment::start(6, 3).await;
     deployment.replicas[0].set_fault(Some(Fault::CutOff));
-    deployment.settle().await;
+    sleep(Duration::from_secs(30)).await;
     assert_eq!(deployment.distribution()[0], 2);
+
+    deployment.settle().await;
+    assert_eq!(deployment.distribution()[0], 0);
     assert!(!deployment.replicas[0].monitor.ready_or_standby().ok);
 
     deployment.replicas[0].set_fault(None);
     deployment.settle().await;
     deployment.assert_balanced();
-    assert_eq!(deployment.worst(|slot| slot.repetitions), 0);
+    assert_eq!(deployment.worst(|slot| slot.repetitions), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_replica_keeps_its_connectors_while_it_is_cut_off() {
+    let deployment = Deployment::start(2, 1).await;
+    deployment.replicas[0].set_fault(Some(Fault::CutOff));
+    sleep(LONG_TIME).await;
+    assert_eq!(deployment.distribution(), [2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stalled_connector_holds_up_only_its_own_changes() {
+    let deployment = Deployment::start(2, 1).await;
+    let replica = &deployment.replicas[0];
+    replica.set_fault(Some(Fault::Stalled));
+    deployment.register("c0");
+    deployment.write("c1", &Update::Config(None));
+    deployment.register("new");
+    deployment.settle().await;
+    assert_eq!(deployment.distribution(), [3]);
+    assert_eq!(replica.answer("c0").version, Some(0));
+    assert!(replica.monitor.find("c1").is_some());
+
+    replica.set_fault(None);
+    deployment.settle().await;
+    assert_eq!(replica.answer("c0").version, Some(2));
+    assert!(replica.monitor.find("c1").is_none());
 }
 
 #[tokio::test(start_paused = true)]

@@ -119,13 +119,16 @@ async fn second_replica_gets_a_connector_and_nothing_is_repeated() {
         for replica in &replicas {
             let status = replica.api.get(&path("status")).await;
             let topics = replica.api.get(&path("topics")).await;
-            answers.push([status, topics, replica.api.get(&path("offsets")).await]);
+            // The runner's position is live, and can be ahead of its last report.
+            let offsets = replica.api.get(&path("offsets")).await;
+            let has_lsn = offsets["offsets"][0]["offset"]["lsn"].is_u64();
+            answers.push((status, topics, has_lsn));
         }
 
-        let [status, topics, offsets] = &answers[0];
+        let (status, topics, has_lsn) = &answers[0];
         let is_complete = status["tasks"][0]["worker_id"] == *runner
             && topics[moved]["topics"] == json!([format!("{}.{moved}", database.name)])
-            && offsets["offsets"][0]["offset"]["lsn"].is_u64();
+            && *has_lsn;
         (is_complete && answers[0] == answers[1]).then_some(())
     })
     .await;

@@ -53,6 +53,13 @@ spec:
             - name: OUTBOXD_WORKER
               value: /etc/outboxd/worker.properties
             {{- end }}
+            {{- if or .Values.http.registration (include "outboxd.workerFile" . | contains "config.storage.topic") }}
+            {{- /* The pod's host name, which would be the worker_id, does not resolve. */}}
+            - name: ADVERTISED_HOST_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIP
+            {{- end }}
             - name: OUTBOXD_HTTP_HOST
               value: {{ .Values.http.host | quote }}
             - name: OUTBOXD_HTTP_PORT

@@ -7,7 +7,8 @@ use tokio::time::sleep;
 
 use super::deployment::Deployment;
 use super::world::Fault;
-use crate::ops::ConnectorReport;
+use crate::model::TargetState;
+use crate::ops::{ConnectorReport, Involvement};
 use crate::worker::records::Update;
 
 impl Deployment {
@@ -76,6 +77,37 @@ async fn failure_is_shown_only_while_no_replica_delivers() {
     deployment.add(Some(Fault::FailsOnTakeover)).await;
     deployment.settle().await;
     assert_eq!(deployment.answer().task.unwrap().state, "FAILED");
+}
+
+#[tokio::test(start_paused = true)]
+async fn own_failure_wins_over_the_report_of_a_dead_predecessor() {
+    let mut deployment = Deployment::start(1, 1).await;
+    deployment.replicas.remove(0).kill();
+    deployment.add(Some(Fault::FailsOnTakeover)).await;
+    assert_eq!(deployment.answer().task.unwrap().state, "FAILED");
+}
+
+#[tokio::test(start_paused = true)]
+async fn report_ages_from_its_write() {
+    let mut deployment = Deployment::start(1, 1).await;
+    deployment.replicas.remove(0).kill();
+    deployment.settle().await;
+    deployment.add(Some(Fault::NoDatabase)).await;
+    let worker_id = deployment.replicas[0].worker_id();
+    assert_eq!(deployment.answer().worker_id, worker_id);
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_replica_does_not_speak_for_a_paused_connector() {
+    let deployment = Deployment::start(1, 2).await;
+    deployment.settle().await;
+    deployment.write("c0", &Update::Target(Some(TargetState::Paused)));
+    deployment.settle().await;
+
+    let idle = &deployment.replicas[1 - deployment.holder()];
+    let reports = idle.monitor.own_reports();
+    assert_eq!(reports["c0"].connector.state, "PAUSED");
+    assert_eq!(reports["c0"].involvement, Involvement::Absent);
 }
 
 #[tokio::test(start_paused = true)]

@@ -29,7 +29,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
     Killed,
-    /// The replica reaches no broker. As in production, it keeps the slots that it has.
+    /// The replica reaches no broker. As in production, a relay keeps its slot until it is stopped.
     CutOff,
     DeniedGroup,
     DeniedStatusTopic,
@@ -38,6 +38,8 @@ pub(super) enum Fault {
     FailsOnTakeover,
     /// A relay that has the slot is sending a snapshot.
     Snapshot,
+    /// A relay does not end when it is stopped.
+    Stalled,
 }
 
 #[derive(Default)]
@@ -157,6 +159,10 @@ impl WorkerHost for Link {
         while !stop.is_cancelled() && !self.has(Fault::Killed) {
             let wait = sleep(self.step(name, &status));
             status.alive_during(stop.run_until_cancelled(wait)).await;
+        }
+
+        while self.has(Fault::Stalled) {
+            sleep(STEP).await;
         }
 
         let is_clean = self.reach_brokers().is_ok() && !self.has(Fault::Snapshot);

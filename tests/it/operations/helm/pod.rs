@@ -41,9 +41,11 @@ impl Pod {
                 std::fs::write(dir.join(file), pod.relocate(text(content))).expect("write a file");
             }
         }
+        let pod_ip = Value::from("127.0.0.1");
         for variable in items(&pod.container["env"]) {
             let value = match variable["valueFrom"].get("secretKeyRef") {
                 Some(secret) => &existing[text(&secret["name"])][text(&secret["key"])],
+                None if variable["valueFrom"]["fieldRef"]["fieldPath"] == "status.podIP" => &pod_ip,
                 None => &variable["value"],
             };
             let value = pod.relocate(text(value));
