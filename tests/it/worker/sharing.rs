@@ -20,8 +20,9 @@ const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter
 async fn sharing_worker(database: &TestDatabase, partitions: i32) -> WorkerSetup {
     let mut setup = WorkerSetup::new(database);
     let offsets = setup.environment["OFFSET_STORAGE_TOPIC"].clone();
-    let compacted = [("cleanup.policy", "compact")];
-    topic::create_with_config(&database.services.kafka, &offsets, partitions, &compacted).await;
+    let kafka = &database.services.kafka;
+    topic::create(kafka, &offsets, partitions).await;
+    topic::set_config(kafka, &offsets, "cleanup.policy", "compact").await;
     setup.set("KEY_CONVERTER", STRING_CONVERTER);
     setup.set("VALUE_CONVERTER", STRING_CONVERTER);
     setup.set("CONNECT_OUTBOXD_SHARING_TOPIC", &offsets);
