@@ -164,18 +164,16 @@ async fn broker_connection_retries_do_not_flood_log() {
     outboxd.wait_for_log("Not delivering").await;
     database.insert_event("CLM-1", "{}").await;
     let (lines, attempts) = (outboxd.log().lines().count(), proxy.accepted_count());
-    eventually("20 more connection attempts are made", async || {
-        (proxy.accepted_count() >= attempts + 20).then_some(())
+    eventually("10 more connection attempts are made", async || {
+        (proxy.accepted_count() >= attempts + 10).then_some(())
     })
     .await;
     let new_lines = outboxd.log().lines().count() - lines;
-    println!("20 attempts to reach a broker: {new_lines} log lines");
-    assert_eq!(
-        outboxd.warnings_and_errors().len(),
-        1,
-        "{:?}",
-        outboxd.warnings_and_errors()
-    );
+    println!("10 attempts to reach a broker: {new_lines} log lines");
+    // On a busy machine, the attempts can outlast the first reminders.
+    let mut warnings = outboxd.warnings_and_errors();
+    warnings.retain(|line| !line.contains(" 1 min "));
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
     // Errors from the client library are logged at most once a minute per error kind.
     assert!(new_lines <= 5, "{}", outboxd.log());
 

@@ -68,7 +68,11 @@ async fn awaited_table_is_published_alone_with_every_operation() {
     let mut outboxd = setup.spawn();
     outboxd.wait_for_cause("table_awaited").await;
     run_as_application(&database, TABLE).await;
-    outboxd.wait_for_log("Streaming public.events").await;
+    eventually("the slot is read", async || {
+        let is_active = database.slot_column("active").await?;
+        is_active.starts_with('t').then_some(())
+    })
+    .await;
     assert!(open_gaps(&outboxd).await.is_empty());
 
     let writes = format!("{WRITES}; DELETE FROM keyless");
