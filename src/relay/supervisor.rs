@@ -192,6 +192,12 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
         relay.on_error(&error).await;
         let problem = Runbook::refer(error.to_problem());
         status.record_problem(error.class(), &problem);
+        // The process is about to exit, so it must not look like one that waits for a fix.
+        let is_permanent = matches!(error.class(), ErrorClass::Fatal | ErrorClass::Poison);
+        if is_permanent && exits_if_never_started && !relay.has_started() {
+            return Err(RunFailure::Preflight(error));
+        }
+
         status.progress().on_error(&problem);
         if error.class() == ErrorClass::Poison {
             status.record_poison_event();
@@ -207,9 +213,7 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
                 retries.report_interruption(&problem, delay, R::RESUME_POINT);
                 delay
             }
-            ErrorClass::Fatal | ErrorClass::Poison
-                if error.aborts_snapshot() || (exits_if_never_started && !relay.has_started()) =>
-            {
+            ErrorClass::Fatal | ErrorClass::Poison if error.aborts_snapshot() => {
                 return Err(RunFailure::Preflight(error));
             }
             ErrorClass::Fatal | ErrorClass::Poison if config.on_fatal == OnFatal::Exit => {
