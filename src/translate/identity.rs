@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 
 use super::unrouted::UnroutedTable;
 use super::{ChangePart, Event, EventRow, EventTranslator, Operation};
-use crate::model::{Relation, Row, RowChecksum, Value, key_id};
+use crate::model::{Relation, RelationId, Row, RowChecksum, Value, key_id};
 
 impl EventTranslator {
     /// Returns the table and the change, if the event is sent without the router.
@@ -41,6 +41,23 @@ impl EventTranslator {
             parts.push(value);
         }
         (change.part == ChangePart::NewRow).then(|| RowChecksum::of(parts.into_iter()).crc32)
+    }
+
+    /// Returns what ties a pending event to its row where the ID does not: the
+    /// [`Self::dead_letter_checksum`] of a change, or else the [`Self::outbox_checksum`].
+    pub(crate) fn origin_checksum(&self, event: &Event<'_>) -> Option<u32> {
+        match event {
+            Event::Row(_) if self.is_change(event) => self.dead_letter_checksum(event),
+            Event::Row(row) => self.outbox_checksum(row.relation),
+            Event::Message(_) => None,
+        }
+    }
+
+    /// Returns a checksum of a routed table's name.
+    pub(crate) fn outbox_checksum(&self, relation: RelationId) -> Option<u32> {
+        let mut hasher = crc32fast::Hasher::new();
+        self.tables.outbox(relation)?.name.hash(&mut hasher);
+        Some(hasher.finalize())
     }
 
     /// Hashes a change. Only an insert has the hash of its stored row, even after a column was added.

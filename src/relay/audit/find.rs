@@ -104,7 +104,7 @@ impl EventSearch {
         for_each_row(&mut rows, Order::Written, |row| {
             trace.add_topic(&row);
             digests.push(row.digest);
-            checksums.push(row.checksum);
+            checksums.push(row.checksum.filter(|_| row.is_unrouted));
             events.push(Whereabouts {
                 id: String::from_utf8_lossy(row.id).into_owned(),
                 row: Some(WrittenRow {

@@ -1,6 +1,7 @@
 //! Matches large numbers of rows with records, using 18 bytes per row.
 
 use std::collections::{HashMap, HashSet};
+use std::ops::Range;
 
 use super::Counts;
 use super::entry::{Flag, RowEntry};
@@ -22,13 +23,40 @@ pub(super) struct Ledger {
     bucket_starts: Vec<usize>,
     /// The id and [values](ChangeRecord::values) of each row whose key is not enough, sorted.
     values: Vec<(IdHash, u64)>,
-    /// The unrouted rows with the checksums that their dead letters would have, sorted.
-    checksums: Vec<(Digest, u32)>,
+    checksums: Checksums,
+    /// The indexes of the `checksums` that a pending event has been credited to.
+    credited: HashSet<usize>,
     shard: Shard,
     /// Records that have a row's id but match no row, with that id as text.
     strays: HashMap<Digest, String>,
     records_without_row: u64,
     records_without_id: u64,
+}
+
+/// The rows that their id does not identify, each with its
+/// [checksum](crate::translate::EventTranslator::origin_checksum), sorted.
+#[derive(Default)]
+struct Checksums(Vec<(Digest, u32)>);
+
+impl Checksums {
+    /// Returns the indexes of the entries for such a row with this checksum.
+    fn find(&self, row: Digest, checksum: Option<u32>) -> Range<usize> {
+        let Some(entry) = checksum.map(|checksum| (row, checksum)) else {
+            return 0..0;
+        };
+        let start = self.0.partition_point(|other| *other < entry);
+        start..self.0.partition_point(|other| *other <= entry)
+    }
+
+    fn contains(&self, row: Digest, checksum: Option<u32>) -> bool {
+        !self.find(row, checksum).is_empty()
+    }
+
+    /// Returns whether the row has this checksum, or needs none.
+    fn accepts(&self, row: Digest, checksum: Option<u32>) -> bool {
+        let is_listed = self.0.binary_search_by_key(&row, |(row, _)| *row).is_ok();
+        !is_listed || self.contains(row, checksum)
+    }
 }
 
 /// A subset of all ids. An audit of more rows than fit in memory takes one pass per shard.
@@ -91,7 +119,8 @@ impl Ledger {
             entries,
             bucket_starts,
             values: Vec::new(),
-            checksums: Vec::new(),
+            checksums: Checksums::default(),
+            credited: HashSet::new(),
             shard,
             strays: HashMap::new(),
             records_without_row: 0,
@@ -106,7 +135,10 @@ impl Ledger {
 
     pub(super) fn with_checksums(self, mut checksums: Vec<(Digest, u32)>) -> Self {
         checksums.sort_unstable();
-        Self { checksums, ..self }
+        Self {
+            checksums: Checksums(checksums),
+            ..self
+        }
     }
 
     fn has_values(&self, id: IdHash, change: &ChangeRecord) -> bool {
@@ -114,13 +146,17 @@ impl Ledger {
     }
 
     fn rows_with_id(&mut self, id: IdHash) -> &mut [RowEntry] {
+        self.rows_and_checksums(id).0
+    }
+
+    fn rows_and_checksums(&mut self, id: IdHash) -> (&mut [RowEntry], &Checksums) {
         let bucket = self.bucket_starts.get(id.bucket(self.bucket_starts.len()));
         let start = bucket.copied().unwrap_or_default();
         let rest = self.entries.get_mut(start..).unwrap_or_default();
         let smaller = rest.iter().take_while(|entry| entry.id < id).count();
         let rest = rest.get_mut(smaller..).unwrap_or_default();
         let count = rest.iter().take_while(|entry| entry.id == id).count();
-        rest.get_mut(..count).unwrap_or_default()
+        (rest.get_mut(..count).unwrap_or_default(), &self.checksums)
     }
 
     /// Unlike [`Self::rows_with_id`], this stays fast if many rows share an id.
@@ -213,17 +249,14 @@ impl Ledger {
 
     /// Marks the routed rows with a dead letter's id, or the unrouted ones with its checksum.
     fn add_dead_letter(&mut self, evidence: &Evidence<'_>) {
-        let checksums = std::mem::take(&mut self.checksums);
-        let has_checksum = |row: &RowEntry| {
-            let mut checksum = evidence.row_checksum.iter();
-            checksum.any(|checksum| checksums.binary_search(&(row.digest(), *checksum)).is_ok())
-        };
+        let (rows, checksums) = self.rows_and_checksums(evidence.digest.id);
         // A rejected update explains why a row cannot be sent, but not why its insert is absent.
         let unsendable = Digest::of_unsendable_row(&evidence.id);
 
-        for row in self.rows_with_id(evidence.digest.id) {
+        for row in rows {
             let is_own = if row.is_unrouted {
-                has_checksum(row) && (!evidence.is_later_change || row.digest() == unsendable)
+                checksums.contains(row.digest(), evidence.row_checksum)
+                    && (!evidence.is_later_change || row.digest() == unsendable)
             } else {
                 !evidence.is_unrouted_dead_letter()
             };
@@ -231,27 +264,36 @@ impl Ledger {
                 row.set(Flag::DeadLetter, true);
             }
         }
-        self.checksums = checksums;
     }
 
     /// Like [`Self::add_pending`], for an unrouted table's insert that has no recognisable record.
-    pub(super) fn add_pending_unsendable(&mut self, id: &[u8]) -> bool {
-        let mut rows = self
-            .rows_with_digest(Digest::of_unsendable_row(id))
-            .iter_mut();
+    pub(super) fn add_pending_unsendable(&mut self, id: &[u8], checksum: Option<u32>) -> bool {
+        let digest = Digest::of_unsendable_row(id);
+        let mut indexes = self.checksums.find(digest, checksum);
+        if !indexes.any(|index| self.credited.insert(index)) {
+            return false;
+        }
+
+        let mut rows = self.rows_with_digest(digest).iter_mut();
         let row = rows.find(|row| row.is_absent() && row.is_unrouted);
         row.map(|row| row.set(Flag::Pending, true)).is_some()
     }
 
     /// Credits an event that is still to be delivered to at most one routed row, and returns whether
-    /// there was one. If `content` is `None`, only the id is compared.
-    pub(super) fn add_pending(&mut self, id: IdHash, content: Option<u32>) -> bool {
-        let rows = self.rows_with_id(id);
+    /// there was one. If `content` is `None`, only the id and the table's checksum are compared.
+    pub(super) fn add_pending(
+        &mut self,
+        id: IdHash,
+        content: Option<u32>,
+        checksum: Option<u32>,
+    ) -> bool {
+        let (rows, checksums) = self.rows_and_checksums(id);
         let is_only_row = rows.len() == 1;
         let is_match = |row: &&mut RowEntry| {
             // A row that was updated after its insert no longer matches its pending event.
-            let has_content = is_only_row || content.is_none_or(|hash| hash == row.content);
-            row.is_absent() && !row.is_unrouted && has_content
+            let is_id_enough =
+                (is_only_row || content.is_none()) && checksums.accepts(row.digest(), checksum);
+            row.is_absent() && !row.is_unrouted && (is_id_enough || content == Some(row.content))
         };
         let row = rows.iter_mut().find(is_match);
         row.map(|row| row.set(Flag::Pending, true)).is_some()
@@ -479,17 +521,41 @@ mod tests {
         let row = digest("1=a");
         let mut ledger = Ledger::new(vec![RowEntry::unrouted(row, false)], Shard::ALL);
 
-        assert!(!ledger.add_pending(row.id, None));
-        assert!(!ledger.add_pending_unsendable(b"1"));
+        assert!(!ledger.add_pending(row.id, None, None));
+        assert!(!ledger.add_pending_unsendable(b"1", None));
         assert_eq!(close(ledger).1, HashMap::from([(row, NearMatch::None)]));
+    }
+
+    #[test]
+    fn unsendable_row_is_pending_once_and_only_with_its_checksum() {
+        let row = Digest::of_unsendable_row(b"1");
+        let mut ledger = Ledger::new(vec![RowEntry::unrouted(row, false); 2], Shard::ALL)
+            .with_checksums(vec![(row, 7), (row, 8)]);
+
+        let credited = [9, 7, 7].map(|sum| ledger.add_pending_unsendable(b"1", Some(sum)));
+        assert_eq!(credited, [false, true, false]);
+        assert_eq!(ledger.absent_count(), 1);
+    }
+
+    #[test]
+    fn pending_id_is_credited_to_the_row_of_its_table() {
+        let rows = [digest("1=a"), digest("1=b")];
+        for (table, lost) in [(7, rows[1]), (8, rows[0])] {
+            let mut ledger =
+                ledger(&["1=a", "1=b"], &[]).with_checksums(vec![(rows[0], 7), (rows[1], 8)]);
+
+            assert!(ledger.add_pending(lost.id, None, Some(table)));
+            assert!(!ledger.add_pending(lost.id, None, Some(table)));
+            assert_eq!(close(ledger).1, HashMap::from([(lost, NearMatch::None)]));
+        }
     }
 
     #[test]
     fn pending_event_does_not_hide_other_row_with_its_id() {
         let mut ledger = ledger(&["1=a", "1=b"], &[]);
         let Digest { id, content } = digest("1=b");
-        assert!(ledger.add_pending(id, Some(content)));
-        assert!(!ledger.add_pending(id, Some(content)));
+        assert!(ledger.add_pending(id, Some(content), None));
+        assert!(!ledger.add_pending(id, Some(content), None));
         let (counts, absent) = close(ledger);
         assert_eq!(counts.waiting, 1);
         assert_eq!(absent, HashMap::from([(digest("1=a"), NearMatch::None)]));

@@ -151,8 +151,8 @@ fn add_pending(event: &PendingEvent, decoder: &mut RecordDecoder, ledger: &mut L
     let is_insert = event.operation == Some(Operation::Insert);
     let Ok(record) = &event.record else {
         return match event.operation {
-            Some(_) => is_insert && ledger.add_pending_unsendable(id),
-            None => ledger.add_pending(IdHash::new(id), None),
+            Some(_) => is_insert && ledger.add_pending_unsendable(id, event.checksum),
+            None => ledger.add_pending(IdHash::new(id), None, event.checksum),
         };
     };
 
@@ -165,13 +165,13 @@ fn add_pending(event: &PendingEvent, decoder: &mut RecordDecoder, ledger: &mut L
     };
     if event.operation.is_none() {
         let digest = Digest::new(id, &record.topic, key, value);
-        return ledger.add_pending(digest.id, Some(digest.content));
+        return ledger.add_pending(digest.id, Some(digest.content), event.checksum);
     }
 
     match decoder.read_change(&record.topic, parts, headers) {
         Some(change) => ledger.add_pending_change(Digest::of_change(id, &change), &change),
         // The row's own record cannot be read back either.
-        None => is_insert && ledger.add_pending_unsendable(id),
+        None => is_insert && ledger.add_pending_unsendable(id, event.checksum),
     }
 }
 
@@ -186,11 +186,11 @@ async fn read_changes(
     }
 
     let mut captured = Vec::new();
-    let on_event = |id: &[u8], is_pending| {
+    let on_event = |id: &[u8], checksum, is_pending| {
         let id = IdHash::new(id);
         captured.push(id);
         if is_pending {
-            ledger.add_pending(id, None);
+            ledger.add_pending(id, None, checksum);
         }
     };
     let boundary = snapshot.for_each_event(on_event).await?;
@@ -201,16 +201,19 @@ async fn read_changes(
     let captured_from = i64::try_from(captured_from.unwrap_or_default().as_micros()).ok();
     let captured = IdSet::new(captured);
     // The capture job has not reached the newest rows yet.
-    let mut on_row = |row: &StoredRow| {
-        let id = IdHash::new(row.get(0)?.unwrap_or_default().as_bytes());
-        if row.get(1)?.and_then(convert::unix_micros) > captured_from && !captured.contains(id) {
-            ledger.add_pending(id, None);
-        }
-        Ok(())
-    };
     for table in &rows.tables {
         if let Some(time) = &table.time_column {
             let columns = [&*id_column(&mut rows.translator, table)?, time];
+            let checksum = rows.translator.outbox_checksum(table.table.relation.id);
+            let mut on_row = |row: &StoredRow| {
+                let id = IdHash::new(row.get(0)?.unwrap_or_default().as_bytes());
+                if row.get(1)?.and_then(convert::unix_micros) > captured_from
+                    && !captured.contains(id)
+                {
+                    ledger.add_pending(id, None, checksum);
+                }
+                Ok(())
+            };
             let reader = &rows.reader;
             reader
                 .visit(&table.table, &columns, &table.selection, &mut on_row)

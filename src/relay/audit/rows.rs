@@ -35,8 +35,8 @@ pub(super) struct AuditedRow<'r> {
     pub(super) written: Option<&'r str>,
     time_type: Option<TypeOid>,
     pub(super) output: RowOutput<'r>,
-    is_unrouted: bool,
-    /// See [`EventTranslator::dead_letter_checksum`].
+    pub(super) is_unrouted: bool,
+    /// See [`EventTranslator::origin_checksum`].
     pub(super) checksum: Option<u32>,
     /// What the record of an unrouted row says when it is read back.
     pub(super) change: Option<ChangeRecord>,
@@ -165,7 +165,7 @@ fn visit_event<T>(
     let id = &*translator.row_id(event).unwrap_or_default();
     let is_unrouted = translator.is_change(event);
     let row_hash = IdHash::of_row(translator, event);
-    let checksum = translator.dead_letter_checksum(event);
+    let checksum = translator.origin_checksum(event);
     let mut columns = table.table.relation.columns.iter().enumerate();
     let time_column = columns.find(|(_, column)| table.time_column.as_ref() == Some(&column.name));
     let mut visit = |output: RowOutput<'_>| {
@@ -303,6 +303,7 @@ pub(super) async fn survey(
     let mut checksums: Vec<(Digest, u32)> = Vec::new();
     let has_dead_letters = matches!(rows.config.poison, PoisonPolicy::DeadLetter(_));
     let now = unix_millis(clock::wall_time());
+    let has_several_outboxes = rows.has_several_outboxes;
     let has_row_ids = has_row_ids(rows);
     for_all_rows(rows, |row| {
         survey.rows += 1;
@@ -349,7 +350,12 @@ pub(super) async fn survey(
             };
             let compared = row.change.as_ref().filter(may_reuse_key);
             values.extend(compared.map(|change| (row.digest.id, change.values)));
-            let checksum = row.checksum.filter(|_| has_dead_letters);
+            let needs_checksum = if row.is_unrouted {
+                has_dead_letters || row.change.is_none()
+            } else {
+                has_several_outboxes && !is_uuid(row.id)
+            };
+            let checksum = row.checksum.filter(|_| needs_checksum);
             checksums.extend(checksum.map(|checksum| (row.digest, checksum)));
             entries.push(if row.is_unrouted {
                 RowEntry::unrouted(row.digest, compared.is_some())

@@ -243,7 +243,7 @@ async fn inspection_commands_see_the_pending_events_and_store_nothing() {
 
     let snapshot = PositionSnapshot::read(&connector).await.unwrap().unwrap();
     let mut events = Vec::new();
-    let visit = |id: &[u8], is_pending| events.push((id.to_vec(), is_pending));
+    let visit = |id: &[u8], _, is_pending| events.push((id.to_vec(), is_pending));
     assert_eq!(snapshot.for_each_event(visit).await.unwrap(), None);
     assert_eq!(events, [(b"b".to_vec(), true), (b"c".to_vec(), true)]);
 

@@ -46,13 +46,13 @@ impl<'c> PositionSnapshot<'c> {
         Ok(self.session.capture_boundary().await?.is_some())
     }
 
-    /// Invokes the callback with the ID of each pending event, and `true`.
+    /// Invokes the callback with the ID and the table's checksum of each pending event, and `true`.
     ///
     /// If the log has a [capture boundary](ChangeSession::capture_boundary), this returns it, and
     /// also reports the delivered events of the log, with `false`.
     pub(in crate::relay) async fn for_each_event(
         mut self,
-        mut visit: impl FnMut(&[u8], bool),
+        mut visit: impl FnMut(&[u8], Option<u32>, bool),
     ) -> Result<Option<SystemTime>, Failure> {
         let boundary = self.session.capture_boundary().await?;
         let position = self.position.as_ref();
@@ -61,7 +61,7 @@ impl<'c> PositionSnapshot<'c> {
         if let Some(source) = &self.snapshot {
             let rows = scan_snapshot(&**source, planner, |translator, event| {
                 if let Some(id) = translator.row_id(event) {
-                    visit(&id, true);
+                    visit(&id, translator.origin_checksum(event), true);
                 }
                 Ok(ControlFlow::Continue(()))
             });
@@ -72,7 +72,8 @@ impl<'c> PositionSnapshot<'c> {
             if let ScanEntry::Event(event, at) = entry
                 && let Some(id) = translator.row_id(event)
             {
-                visit(&id, !position.is_some_and(|it| it.covers(&at.transaction)));
+                let is_delivered = position.is_some_and(|stored| stored.covers(&at.transaction));
+                visit(&id, translator.origin_checksum(event), !is_delivered);
             }
             Ok(ControlFlow::Continue(()))
         })

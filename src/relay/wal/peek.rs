@@ -41,6 +41,8 @@ pub(crate) struct PendingEvent {
     /// The event id as stored in the database.
     pub(crate) id: String,
     pub(crate) table: Option<String>,
+    /// See [`EventTranslator::origin_checksum`](crate::translate::EventTranslator::origin_checksum).
+    pub(crate) checksum: Option<u32>,
     /// The record, or the error at which `run` would stop.
     pub(crate) record: Result<OwnedRecord, String>,
 }

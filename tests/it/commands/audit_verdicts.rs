@@ -103,6 +103,25 @@ async fn record_of_another_table_with_same_id_proves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn pending_event_of_another_table_hides_no_row_with_its_id() {
+    let database = TestDatabase::empty(Services::shared()).await;
+    for table in ["outbox", "other"] {
+        let create = format!("CREATE TABLE {table} (id bigserial PRIMARY KEY, {COLUMNS})");
+        database.execute(&create).await;
+    }
+    database.execute(&insert_numbered("other")).await;
+    let mut setup = Setup::new(&database);
+    setup.set("table.include.list", "public.outbox,public.other");
+    setup.run_command("setup", &["--apply"]).assert_exit(0, &[]);
+    database.execute(&insert_numbered("outbox")).await;
+    database.execute("DELETE FROM outbox WHERE id > 1").await;
+
+    setup
+        .run_command("audit", &["--all"])
+        .assert_exit(1, &["pending        1\n", "missing        4\n"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn row_behind_later_record_on_compacted_topic_is_unknown() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let (kafka, topic) = (&database.services.kafka, claims_topic(&database));

@@ -294,6 +294,33 @@ async fn dead_letter_accounts_only_for_the_row_with_its_values() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn pending_insert_hides_no_other_unsendable_row_with_its_id() {
+    let mut site = Site::new().await;
+    site.start().await;
+    site.stop().await;
+    site.lose("INSERT INTO outbox VALUES ('a', 1, 'lost')")
+        .await;
+
+    // The day is part of the key, but not of the id.
+    site.wal
+        .execute_as_application(
+            "INSERT INTO outbox VALUES ('a', 1, 'gone', '2026-01-02'), ('a', 2, 'kept', DEFAULT);
+             DELETE FROM outbox WHERE note = 'gone'",
+        )
+        .await;
+    let setup = &mut site.relay.setup;
+    setup.set("transforms", "field");
+    setup.set(
+        "transforms.field.type",
+        "org.apache.kafka.connect.transforms.ExtractField$Value",
+    );
+    setup.set("transforms.field.field", "absent");
+
+    let audit = site.ask("audit", &["--all"]);
+    assert_eq!(counts(&audit), json!([0, 1, 1, 0]), "{audit}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn delivered_update_permits_no_cleanup_of_an_unsent_row() {
     let mut site = Site::new().await;
     let unsent = "INSERT INTO outbox VALUES ('a', 1)";

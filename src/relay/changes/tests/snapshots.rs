@@ -82,7 +82,7 @@ async fn commands_show_a_due_snapshot_as_pending() {
 
     let position = PositionSnapshot::read(&connector).await.unwrap().unwrap();
     let mut events = Vec::new();
-    let visit = |id: &[u8], is_pending| events.push((id.to_vec(), is_pending));
+    let visit = |id: &[u8], _, is_pending| events.push((id.to_vec(), is_pending));
     position.for_each_event(visit).await.unwrap();
     assert_eq!(events, [(b"a".to_vec(), true), (b"b".to_vec(), true)]);
     assert!(

@@ -98,6 +98,7 @@ impl StreamDecoder<'_> {
         Ok(Some(PendingEvent {
             table: identity.as_ref().map(|(_, outbox)| outbox.name()),
             id: identity.map(|(id, _)| id).unwrap_or_default(),
+            checksum: self.translator.origin_checksum(event),
             lsn: position.commit_lsn(),
             at: position.lsn,
             part,
