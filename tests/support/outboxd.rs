@@ -53,6 +53,14 @@ pub fn release_binary() -> Option<PathBuf> {
     std::env::var_os("OUTBOXD_TEST_RELEASE_BINARY").map(PathBuf::from)
 }
 
+/// Returns the previous release's binary, which `.ci/scheduled upgrade` builds, or skips the test.
+pub fn previous_binary() -> PathBuf {
+    match std::env::var_os("OUTBOXD_TEST_PREVIOUS_BINARY") {
+        Some(path) => path.into(),
+        None => super::services::skip_test("requires OUTBOXD_TEST_PREVIOUS_BINARY"),
+    }
+}
+
 impl Setup {
     /// Creates the example connector for `database`, with topics prefixed by the database name.
     pub fn new(database: &TestDatabase) -> Self {

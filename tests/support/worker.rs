@@ -1,6 +1,7 @@
 //! Runs outboxd in worker mode, configured by the variables of Debezium's image.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use rdkafka::producer::BaseRecord;
@@ -25,10 +26,12 @@ pub fn registrable(setup: &Setup) -> Map<String, Value> {
 }
 
 /// The settings that the replicas of one worker share.
+#[derive(Clone)]
 pub struct WorkerSetup {
     pub environment: BTreeMap<String, String>,
     /// The arguments that follow `outboxd run`.
     pub arguments: Vec<String>,
+    pub program: PathBuf,
 }
 
 impl WorkerSetup {
@@ -58,6 +61,7 @@ impl WorkerSetup {
         Self {
             environment: variables.into(),
             arguments: Vec::new(),
+            program: program().get_program().into(),
         }
     }
 
@@ -83,7 +87,8 @@ impl WorkerSetup {
 
     /// Runs a command with the worker's variables.
     pub fn run_command(&self, arguments: &[&str]) -> CommandOutput {
-        let output = program().args(arguments).envs(&self.environment).output();
+        let mut command = Command::new(&self.program);
+        let output = command.args(arguments).envs(&self.environment).output();
         CommandOutput::from_output(output.expect("run outboxd"))
     }
 
@@ -91,7 +96,7 @@ impl WorkerSetup {
     pub async fn spawn(&self) -> Worker {
         let port = free_port().to_string();
         let dir = scratch_dir("worker");
-        let mut command = program();
+        let mut command = Command::new(&self.program);
         command.args(["--log-format", "text", "run"]);
         command.args(&self.arguments).stdin(Stdio::null());
         command.envs(&self.environment).env("REST_PORT", &port);

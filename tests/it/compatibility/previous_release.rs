@@ -9,8 +9,8 @@ use crate::guarantee::deployment::{Deployment, OUTBOX, Rows, find_between};
 use crate::guarantee::relay::{Gap, Verdict};
 use crate::guarantee::source::{Loss, Publication, Wal};
 use crate::support::missing_events::reports_gap;
+use crate::support::outboxd::previous_binary;
 use crate::support::role::Role;
-use crate::support::services::skip_test;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Release {
@@ -20,10 +20,10 @@ enum Release {
 
 impl Release {
     fn program(self) -> PathBuf {
-        match (self, std::env::var_os("OUTBOXD_TEST_PREVIOUS_BINARY")) {
-            (_, None) => skip_test("requires OUTBOXD_TEST_PREVIOUS_BINARY"),
-            (Self::Previous, Some(path)) => path.into(),
-            (Self::Current, Some(_)) => env!("CARGO_BIN_EXE_outboxd").into(),
+        let previous = previous_binary();
+        match self {
+            Self::Previous => previous,
+            Self::Current => env!("CARGO_BIN_EXE_outboxd").into(),
         }
     }
 }

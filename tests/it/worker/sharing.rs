@@ -4,17 +4,23 @@ use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tokio::task::JoinHandle;
 use tokio_postgres::Client;
 use tokio_util::sync::CancellationToken;
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::TIMER_SPEEDUP_VAR;
-use crate::support::services::{DedicatedPostgres, Services};
+use crate::support::outboxd::{TIMER_SPEEDUP_VAR, previous_binary};
+use crate::support::proxy::{Direction, Fault};
+use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services};
+use crate::support::topic::Record;
 use crate::support::worker::{Worker, WorkerSetup, example_connector};
 use crate::support::workload::verify_delivery;
 use crate::support::{eventually, topic};
 
 const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
+const SHARING_VARIABLE: &str = "CONNECT_OUTBOXD_SHARING_TOPIC";
+/// The connectors of a worker with two partitions.
+const NAMES: [&str; 2] = ["a", "b"];
 
 /// Returns a worker whose replicas divide an offsets topic like Kafka Connect's.
 async fn sharing_worker(database: &TestDatabase, partitions: i32) -> WorkerSetup {
@@ -25,7 +31,7 @@ async fn sharing_worker(database: &TestDatabase, partitions: i32) -> WorkerSetup
     topic::set_config(kafka, &offsets, "cleanup.policy", "compact").await;
     setup.set("KEY_CONVERTER", STRING_CONVERTER);
     setup.set("VALUE_CONVERTER", STRING_CONVERTER);
-    setup.set("CONNECT_OUTBOXD_SHARING_TOPIC", &offsets);
+    setup.set(SHARING_VARIABLE, &offsets);
     setup
 }
 
@@ -47,13 +53,33 @@ async fn register(worker: &Worker, database: &TestDatabase, name: &str) {
     assert_eq!(code, 201, "{body}");
 }
 
-/// Returns the connectors that a replica is delivering.
-async fn delivering(worker: &Worker) -> BTreeSet<String> {
+/// Starts the first replica, and waits until it delivers the connectors in [`NAMES`].
+async fn start_first(setup: &WorkerSetup, database: &TestDatabase) -> Vec<Worker> {
+    let replicas = vec![setup.start().await];
+    for name in NAMES {
+        register(&replicas[0], database, name).await;
+    }
+    wait_for_balance(&replicas, NAMES.len()).await;
+    replicas
+}
+
+/// Starts a further replica, and waits until it stands by for every connector.
+async fn start_standby(setup: &WorkerSetup) -> Worker {
+    let replica = setup.start().await;
+    eventually("the new replica stands by", async || {
+        (find_connectors(&replica, "standby").await.len() == NAMES.len()).then_some(())
+    })
+    .await;
+    replica
+}
+
+/// Returns the connectors that have this state on a replica.
+async fn find_connectors(worker: &Worker, state: &str) -> BTreeSet<String> {
     let overview = worker.api.get("/overview").await;
     let connectors = overview["connectors"].as_array().unwrap().iter();
-    let streaming = connectors.filter(|connector| connector["state"] == "streaming");
+    let matching = connectors.filter(|connector| connector["state"] == state);
     let name = |connector: &Value| connector["connector"].as_str().unwrap().to_owned();
-    streaming.map(name).collect()
+    matching.map(name).collect()
 }
 
 /// Waits until every connector is being delivered, and each replica has about its part.
@@ -62,7 +88,7 @@ async fn wait_for_balance(replicas: &[Worker], connectors: usize) -> Vec<BTreeSe
     eventually("the replicas share the connectors", async || {
         let mut parts = Vec::new();
         for replica in replicas {
-            parts.push(delivering(replica).await);
+            parts.push(find_connectors(replica, "streaming").await);
         }
 
         let is_fair = |part: &BTreeSet<String>| part.len().abs_diff(even) <= even / 10;
@@ -87,16 +113,72 @@ async fn write_until(stop: CancellationToken, session: Client) -> HashSet<String
     written
 }
 
+/// An application that writes events, which every connector must deliver.
+struct Load<'d> {
+    database: &'d TestDatabase,
+    topics: Vec<String>,
+    stop: CancellationToken,
+    writer: JoinHandle<HashSet<String>>,
+}
+
+impl<'d> Load<'d> {
+    async fn start(database: &'d TestDatabase, names: &[impl AsRef<str>]) -> Self {
+        let names = names.iter().map(AsRef::<str>::as_ref);
+        let topics = names.map(|name| format!("{}.{name}", database.name));
+        let stop = CancellationToken::new();
+        let session = database.open_session().await;
+        Self {
+            database,
+            topics: topics.collect(),
+            writer: tokio::spawn(write_until(stop.clone(), session)),
+            stop,
+        }
+    }
+
+    fn count_records(&self) -> Vec<i64> {
+        let kafka = &self.database.services.kafka;
+        Vec::from_iter(self.topics.iter().map(|name| topic::count(kafka, name)))
+    }
+
+    async fn wait_for_progress(&self) {
+        let before = self.count_records();
+        eventually("every connector delivers", async || {
+            let mut counts = self.count_records().into_iter().zip(&before);
+            counts.all(|(now, before)| now > *before).then_some(())
+        })
+        .await;
+    }
+
+    /// Stops writing, and asserts that no topic lacks an event or has one out of order. Returns the
+    /// IDs of the events, and the records of each topic.
+    async fn finish(self) -> (HashSet<String>, Vec<Vec<Record>>) {
+        self.stop.cancel();
+        let written = self.writer.await.unwrap();
+        let last = self.database.insert_unchecked_event("CLM-1", "{}").await;
+
+        let mut delivered = Vec::new();
+        for name in &self.topics {
+            let mut records = topic::read_until(&self.database.services.kafka, name, |records| {
+                let record = records.last();
+                record.is_some_and(|record| record.id() == last.to_string())
+            });
+            records.pop();
+
+            let all = verify_delivery(&written, &records);
+            let anomalies = (all.missing, all.unexpected, all.out_of_order);
+            assert_eq!(anomalies, (0, 0, 0), "{name}");
+            delivered.push(records);
+        }
+        (written, delivered)
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn second_replica_gets_a_connector_and_nothing_is_repeated() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let kafka = &database.services.kafka;
     let setup = sharing_worker(&database, 2).await;
-    let mut replicas = vec![setup.start().await];
-    for name in ["a", "b"] {
-        register(&replicas[0], &database, name).await;
-    }
-    wait_for_balance(&replicas, 2).await;
+    let mut replicas = start_first(&setup, &database).await;
     let first = database.insert_unchecked_event("CLM-1", "{}").await;
 
     replicas.push(setup.start().await);
@@ -104,7 +186,7 @@ async fn second_replica_gets_a_connector_and_nothing_is_repeated() {
     let second = database.insert_unchecked_event("CLM-1", "{}").await;
 
     let ids = [first, second].map(|id| id.to_string());
-    for name in ["a", "b"] {
+    for name in NAMES {
         let topic = format!("{}.{name}", database.name);
         let records = topic::read_until(kafka, &topic, |records| {
             records.last().is_some_and(|record| record.id() == ids[1])
@@ -152,20 +234,17 @@ async fn thirty_connectors_survive_a_rolling_update_and_a_kill() {
         "max_connections=400",
     ]);
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
-    let kafka = &database.services.kafka;
     let mut setup = sharing_worker(&database, 25).await;
     // Thirty connectors with hurried timers would leave the load no CPU time.
     setup.set(TIMER_SPEEDUP_VAR, "1");
     let names = Vec::from_iter((0..CONNECTORS).map(|number| format!("c{number}")));
-    let topics = Vec::from_iter(names.iter().map(|name| format!("{}.{name}", database.name)));
 
     let mut replicas = vec![setup.start().await];
     for name in &names {
         register(&replicas[0], &database, name).await;
     }
     wait_for_balance(&replicas, CONNECTORS).await;
-    let stop = CancellationToken::new();
-    let load = tokio::spawn(write_until(stop.clone(), database.open_session().await));
+    let load = Load::start(&database, &names).await;
     for _ in 0..2 {
         replicas.push(setup.start().await);
     }
@@ -186,30 +265,104 @@ async fn thirty_connectors_survive_a_rolling_update_and_a_kill() {
     let counts = Vec::from_iter(parts.iter().map(BTreeSet::len));
     assert!(counts.iter().all(|count| *count <= 15), "{counts:?}");
 
-    let before_kill = Vec::from_iter(topics.iter().map(|name| topic::count(kafka, name)));
+    let before_kill = load.count_records();
     replicas.remove(0).process.kill();
     wait_for_balance(&replicas, CONNECTORS).await;
 
-    stop.cancel();
-    let written = load.await.unwrap();
-    let last = database.insert_unchecked_event("CLM-1", "{}").await;
+    let (written, delivered) = load.finish().await;
     let mut duplicates = 0;
-    for (name, planned) in topics.iter().zip(before_kill) {
-        let mut records = topic::read_until(kafka, name, |records| {
-            let record = records.last();
-            record.is_some_and(|record| record.id() == last.to_string())
-        });
-        records.pop();
-
+    for (records, planned) in delivered.iter().zip(before_kill) {
         let before = verify_delivery(&written, &records[..planned as usize]);
-        assert_eq!(before.duplicates, 0, "{name}");
-        let all = verify_delivery(&written, &records);
-        let anomalies = (all.missing, all.unexpected, all.out_of_order);
-        assert_eq!(anomalies, (0, 0, 0), "{name}");
-        duplicates += all.duplicates;
+        assert_eq!(before.duplicates, 0);
+        duplicates += verify_delivery(&written, records).duplicates;
     }
     println!(
         "{counts:?} connectors, {} events each; {duplicates} duplicates after the kill",
         written.len()
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replica_that_is_cut_off_from_kafka_gives_its_connector_up() {
+    let (kafka, proxy) = DedicatedKafka::borrow_behind_proxy().await;
+    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+    let mut setup = sharing_worker(&database, 2).await;
+    let mut replicas = start_first(&setup, &database).await;
+    let load = Load::start(&database, &NAMES).await;
+
+    setup.set("BOOTSTRAP_SERVERS", &proxy.address());
+    replicas.push(setup.start().await);
+    wait_for_balance(&replicas, 2).await;
+    load.wait_for_progress().await;
+
+    // The second replica still reaches the database, so its slot is free only once it lets go.
+    proxy.set_fault(Fault::Stalled(Direction::Both));
+    replicas[1].api.wait_for_cause("broker_unavailable").await;
+    wait_for_balance(&replicas[..1], 2).await;
+    load.wait_for_progress().await;
+
+    // The requests that were under way now reach the broker, after those of the new owner.
+    proxy.set_fault(Fault::None);
+    wait_for_balance(&replicas, 2).await;
+    load.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn denied_group_costs_only_the_balance_until_it_is_allowed() {
+    let kafka = DedicatedKafka::shared_without_topic_creation();
+    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+    let change_denial = |action: &str| {
+        let group = format!("{}-outboxd", database.name);
+        let rule = format!("{action} --deny-principal User:* --operation Read --group {group}");
+        kafka.run_tool("acls", &Vec::from_iter(rule.split(' ')));
+    };
+    change_denial("--add");
+
+    let setup = sharing_worker(&database, 2).await;
+    let mut replicas = start_first(&setup, &database).await;
+    let load = Load::start(&database, &NAMES).await;
+    replicas[0].process.wait_for_log("may not read group").await;
+    replicas.push(start_standby(&setup).await);
+    load.wait_for_progress().await;
+
+    replicas.remove(0).process.kill();
+    wait_for_balance(&replicas, 2).await;
+    load.wait_for_progress().await;
+
+    replicas.push(start_standby(&setup).await);
+    change_denial("--remove --force");
+    wait_for_balance(&replicas, 2).await;
+    load.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn previous_release_beside_sharing_replicas_repeats_nothing() {
+    let program = previous_binary();
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let setup = sharing_worker(&database, 2).await;
+    let mut previous = setup.clone();
+    previous.program = program;
+    previous.environment.remove(SHARING_VARIABLE);
+
+    let mut replicas = start_first(&previous, &database).await;
+    let load = Load::start(&database, &NAMES).await;
+    for _ in 0..2 {
+        replicas.push(start_standby(&setup).await);
+    }
+    load.wait_for_progress().await;
+    assert_eq!(replicas.remove(0).process.stop().await, 0);
+    wait_for_balance(&replicas, 2).await;
+
+    // In a rollback, the old replica competes with the preferred one for each slot that gets free.
+    replicas.push(start_standby(&previous).await);
+    for _ in 0..2 {
+        load.wait_for_progress().await;
+        assert_eq!(replicas.remove(0).process.stop().await, 0);
+    }
+    wait_for_balance(&replicas, 2).await;
+
+    let (written, delivered) = load.finish().await;
+    for records in delivered {
+        assert_eq!(verify_delivery(&written, &records).duplicates, 0);
+    }
 }
