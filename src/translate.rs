@@ -322,8 +322,8 @@ impl EventTranslator {
         }))
     }
 
-    /// Discards the previous record, and reads what is derived from the event before its conversion.
-    fn start_event(&mut self, event: &Event<'_>, position: Position) {
+    /// Discards the most recent record, and returns the memory that a large one has taken.
+    pub(crate) fn discard_record(&mut self) {
         if self.state.avro.is_enabled() {
             self.state.avro.clear();
         }
@@ -334,6 +334,11 @@ impl EventTranslator {
                 buffer.shrink_to(1);
             }
         }
+    }
+
+    /// Discards the previous record, and reads what is derived from the event before its conversion.
+    fn start_event(&mut self, event: &Event<'_>, position: Position) {
+        self.discard_record();
         self.state.properties.clear();
         self.state.effect = None;
 

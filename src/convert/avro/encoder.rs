@@ -145,6 +145,10 @@ impl DataEncoder {
         clear_key(&mut self.key);
         push_schema_key(&mut self.key, schema);
         let derive = || AvroSchema::derive(schema, &self.options);
-        self.cache.get_or_derive(&self.key, derive)
+        let derived = self.cache.get_or_derive(&self.key, derive);
+
+        // A large key must not wait for the next event to return its memory.
+        clear_key(&mut self.key);
+        derived
     }
 }

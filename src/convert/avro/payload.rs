@@ -144,7 +144,10 @@ impl AvroPayloadEncoder {
                 expansion,
                 text,
             };
-            match expander.encode(out)? {
+            let outcome = expander.encode(out);
+            // A large key must not wait for the next event to return its memory.
+            clear_key(&mut self.key);
+            match outcome? {
                 Ok(expanded) => schema = Some(expanded),
                 Err(reason) => expansion_error = Some(reason),
             }

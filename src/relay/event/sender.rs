@@ -53,13 +53,17 @@ impl<W: WaitStrategy> EventSender<'_, W> {
         self.delivery.name_next(self.translator, event, location);
 
         // Box the slow paths: they are rare, and their state would enlarge every event's future.
-        match self.try_send(event, position) {
+        let result = match self.try_send(event, position) {
             Attempt::Done(sent) => Ok(self.account_for(event, sent)),
             Attempt::MustWait => Box::pin(self.wait_and_send(event, position, location)).await,
             Attempt::Failed(failure) => {
                 Box::pin(self.handle_rejection(event, position, location, failure, None)).await
             }
-        }
+        };
+
+        // The sink has its own copy, and the next event may be hours away.
+        self.translator.discard_record();
+        result
     }
 
     /// Like [`Self::send`], for a polled row with a value that the database could not compute. A dead

@@ -67,3 +67,15 @@ fn oversized_message_is_refused_and_keeps_its_id() {
     let id = translator.messages.as_ref().unwrap().event_id(&message());
     assert_eq!(id.as_deref(), Some("e-1"));
 }
+
+#[test]
+fn discarded_record_returns_its_memory() {
+    let content = format!(r#"{{"a":"{}"}}"#, "x".repeat(3 << 19));
+    for mut translator in paths::both_paths(expanding(false, "kind:header")) {
+        describe(&mut translator, &row(Some(&content)));
+        assert!(translator.arena.capacity() >= content.len());
+
+        translator.discard_record();
+        assert!(translator.arena.capacity() < 1024);
+    }
+}
