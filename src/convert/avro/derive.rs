@@ -66,6 +66,7 @@ pub(super) fn derive(
         records: HashMap::new(),
         unnamed: HashMap::new(),
         unnamed_count: 0,
+        hashes: FieldHashes::default(),
     };
     derivation.derive(schema, Layout::root(schema, options.flavour))
 }
@@ -80,6 +81,7 @@ struct Derivation<'s> {
     /// The records of unnamed structs, by the hash of their fields. Equal fields share a record.
     unnamed: HashMap<u64, Vec<KnownRecord<'s>>>,
     unnamed_count: usize,
+    hashes: FieldHashes,
 }
 
 impl<'s> Derivation<'s> {
@@ -160,14 +162,16 @@ impl<'s> Derivation<'s> {
         let record = Rc::new(record);
         (self.records).insert(full_name, Some((fields, Rc::clone(&record))));
         if schema.name.is_none() {
-            let candidates = self.unnamed.entry(hash_fields(fields)).or_default();
+            let hash = self.hashes.hash_fields(fields);
+            let candidates = self.unnamed.entry(hash).or_default();
             candidates.push((fields, Rc::clone(&record)));
         }
         Ok(record)
     }
 
-    fn find_unnamed(&self, fields: &[Field]) -> Option<Rc<DerivedRecord>> {
-        let candidates = self.unnamed.get(&hash_fields(fields))?;
+    fn find_unnamed(&mut self, fields: &[Field]) -> Option<Rc<DerivedRecord>> {
+        let hash = self.hashes.hash_fields(fields);
+        let candidates = self.unnamed.get(&hash)?;
         let (_, record) = candidates.iter().find(|(known, _)| *known == fields)?;
         Some(Rc::clone(record))
     }
@@ -182,13 +186,37 @@ impl<'s> Derivation<'s> {
     }
 }
 
-fn hash_fields(fields: &[Field]) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    for field in fields {
-        field.name.hash(&mut hasher);
-        field.schema.hash_into(&mut hasher);
+/// The hashes of one schema's structs, by the address of their fields. Without them, a struct would
+/// be read again for each one that contains it.
+#[derive(Default)]
+struct FieldHashes(HashMap<*const [Field], u64>);
+
+impl FieldHashes {
+    /// Hashes whatever a payload can vary. Defaults and parameters come only from a table's columns.
+    fn hash_fields(&mut self, fields: &[Field]) -> u64 {
+        let address = std::ptr::from_ref(fields);
+        if let Some(hash) = self.0.get(&address) {
+            return *hash;
+        }
+
+        let mut hasher = DefaultHasher::new();
+        for field in fields {
+            field.name.hash(&mut hasher);
+            self.hash_schema(&field.schema, &mut hasher);
+        }
+        let hash = hasher.finish();
+        self.0.insert(address, hash);
+        hash
     }
-    hasher.finish()
+
+    fn hash_schema(&mut self, schema: &Schema, hasher: &mut DefaultHasher) {
+        (schema.kind.json_name(), schema.optional, &schema.name).hash(hasher);
+        match &schema.kind {
+            Kind::Array(inner) | Kind::Map(_, inner) => self.hash_schema(inner, hasher),
+            Kind::Struct(fields) => hasher.write_u64(self.hash_fields(fields)),
+            _ => {}
+        }
+    }
 }
 
 fn hide_member_name(error: AvroError) -> AvroError {
@@ -327,4 +355,27 @@ pub(super) fn push_text_attribute(out: &mut Attributes, name: &str, text: &str) 
 /// Appends a JSON string as `Schema.toString` does.
 pub(super) fn push_string(out: &mut Vec<u8>, text: &str) {
     json::push_string_escaping(out, text, false);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns 64 levels of structs. The two fields of each share the next, so there are 2^64 paths.
+    fn nest(innermost: Kind) -> [Field; 2] {
+        let pair = |kind: Kind| {
+            ["left", "right"].map(|name| Field {
+                name: name.into(),
+                schema: Schema::optional(kind.clone()),
+            })
+        };
+        (0..64).fold(pair(innermost), |inner, _| pair(Kind::Struct(inner.into())))
+    }
+
+    #[test]
+    fn each_struct_is_hashed_once_and_the_innermost_type_counts() {
+        let hash = |kind: Kind| FieldHashes::default().hash_fields(&nest(kind));
+        assert_eq!(hash(Kind::Int32), hash(Kind::Int32));
+        assert_ne!(hash(Kind::Int32), hash(Kind::String));
+    }
 }
