@@ -1,8 +1,8 @@
 //! The sizes beyond which a payload is refused instead of expanded.
 //!
-//! All are multiples of the largest record that the sink accepts. A small payload can exceed them,
-//! because each object of an array gets the members of all others, and each nested object is named
-//! after its whole path.
+//! All are multiples of the largest record that the sink accepts, or else of the payload, as the
+//! manual's memory formula is. A small payload can exceed them, because each object of an array gets
+//! the members of all others, and each nested object is named after its whole path.
 
 use std::fmt;
 
@@ -63,10 +63,7 @@ impl ExpansionLimit {
     pub(super) fn for_payload(self, payload_bytes: usize) -> PayloadLimit {
         PayloadLimit {
             payload_bytes,
-            record_bytes: match self.max_record_bytes {
-                Some(bytes) => bytes.max(MIB),
-                None => payload_bytes.saturating_mul(4).max(8 * MIB),
-            },
+            record_bytes: self.max_record_bytes.unwrap_or(payload_bytes).max(MIB),
             is_configured: self.max_record_bytes.is_some(),
         }
     }
@@ -77,7 +74,9 @@ impl PayloadLimit {
         let records = |count| self.record_bytes.saturating_mul(count);
         match measure {
             Measure::Text => records(8).min(MAX_PAYLOAD_BYTES),
-            Measure::Output => records(2),
+            Measure::Output if self.is_configured => records(2),
+            // The sink may accept it. With the text and the sink's copy, that is seven times the payload.
+            Measure::Output => records(3).max(4 * MIB),
             Measure::Schema => records(8),
             Measure::Tree => records(32),
         }

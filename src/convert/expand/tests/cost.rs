@@ -144,6 +144,25 @@ fn quadratic_form_is_refused_after_bounded_work() {
 }
 
 #[test]
+fn sink_without_a_limit_gets_long_payloads_but_no_large_multiple() {
+    let limit = ExpansionLimit::default();
+    let write = |text: &str| write_json(Expansion::default(), text, false, limit);
+
+    let long = format!(r#"{{"a":"{}"}}"#, "x".repeat(9 << 20));
+    assert!(write(&long).is_ok_and(|written| written.is_ok()));
+    assert!(write(&varied(10_000)).is_ok_and(|written| written.is_ok()));
+
+    // These 13 kB would become 14 MB of JSON, or a tree of 40 MB.
+    let text = disjoint(1100);
+    assert!(matches!(write(&text), Err(ExpansionFailure::Oversized(_))));
+    let expanded = Expansion::default().read(&text, limit).unwrap();
+    assert!(matches!(
+        expanded.to_tree(None),
+        Err(ExpansionFailure::Oversized(_))
+    ));
+}
+
+#[test]
 fn long_name_counts_for_every_element_of_a_tree() {
     let text = format!(
         r#"{{"a":[{{"{}":1}}{}]}}"#,
