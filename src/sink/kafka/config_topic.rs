@@ -9,6 +9,7 @@ use tokio::sync::Mutex;
 
 use super::blocking::run_blocking;
 use super::inspect::cancellable_metadata;
+use super::new_topic::CreationError;
 use super::read::KafkaReader;
 use super::remedies::StoredState;
 use super::retention::{TopicRetention, deletes_old_records};
@@ -21,6 +22,29 @@ use crate::sink::{BrokerError, ConfigRecord, ConfigTail, ConfigTopic};
 
 /// The timeout of each request.
 const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The reason that records were not written to one of a worker's topics.
+#[derive(Debug)]
+pub(super) enum StorageFailure {
+    /// The client may not create the topic or write to it. The text says what to do.
+    Denied(String),
+    Other(BrokerError),
+}
+
+impl From<BrokerError> for StorageFailure {
+    fn from(error: BrokerError) -> Self {
+        Self::Other(error)
+    }
+}
+
+impl StorageFailure {
+    fn into_broker_error(self) -> BrokerError {
+        match self {
+            Self::Denied(reason) => BrokerError::refusal(reason),
+            Self::Other(error) => error,
+        }
+    }
+}
 
 pub(crate) struct KafkaConfigTopic {
     client: KafkaOptions,
@@ -54,7 +78,11 @@ impl KafkaConfigTopic {
     }
 
     /// Writes records in order. Returns the last one's offset.
-    async fn write(&self, topic: &str, records: &[ConfigRecord]) -> Result<i64, BrokerError> {
+    pub(super) async fn write(
+        &self,
+        topic: &str,
+        records: &[ConfigRecord],
+    ) -> Result<i64, StorageFailure> {
         // After a failure, the topic is checked again.
         let mut prepared = self.prepared.lock().await;
         if !prepared.remove(topic) {
@@ -63,7 +91,7 @@ impl KafkaConfigTopic {
 
         let outcome = topic_writer::write(&self.login, topic, records).await;
         let offset = outcome.map_err(|error| match error {
-            TopicWriteError::Setup(error) => error,
+            TopicWriteError::Setup(error) => StorageFailure::Other(error),
             TopicWriteError::Client(error) => self.explain_write(&error, topic),
         })?;
         prepared.insert(topic.to_owned());
@@ -84,7 +112,7 @@ impl KafkaConfigTopic {
     }
 
     /// Creates a topic, or checks that the existing one does not delete old records.
-    async fn prepare(&self, topic: &str) -> Result<(), BrokerError> {
+    async fn prepare(&self, topic: &str) -> Result<(), StorageFailure> {
         let settings = self.login.settings().await?;
         let (name, copy) = (topic.to_owned(), settings.clone());
         let (exists, brokers) = run_blocking(move |is_cancelled| {
@@ -94,16 +122,20 @@ impl KafkaConfigTopic {
         })
         .await??;
         if exists {
-            return self.refuse_deleting_topic(topic).await;
+            return Ok(self.refuse_deleting_topic(topic).await?);
         }
         let default = compacted_topic::default_replication_factor(brokers);
         let factor = self.replication_factor.unwrap_or(default);
         let creation = compacted_topic::create(&settings, topic, factor, TIMEOUT, false);
         creation.await.map(drop).map_err(|error| {
-            BrokerError::refusal(format_args!(
+            let reason = format!(
                 "the topic does not exist and cannot be created with replication factor {factor} \
                  ({error}); create it with one partition and cleanup.policy=compact"
-            ))
+            );
+            match error {
+                CreationError::Denied { .. } => StorageFailure::Denied(reason),
+                _ => StorageFailure::Other(BrokerError::refusal(reason)),
+            }
         })
     }
 
@@ -124,12 +156,12 @@ impl KafkaConfigTopic {
         )))
     }
 
-    fn explain_write(&self, error: &KafkaError, topic: &str) -> BrokerError {
+    fn explain_write(&self, error: &KafkaError, topic: &str) -> StorageFailure {
         if error.rdkafka_error_code() != Some(RDKafkaErrorCode::TopicAuthorizationFailed) {
-            return BrokerError::unavailable(format_args!("{error}; check the brokers"));
+            return BrokerError::unavailable(format_args!("{error}; check the brokers")).into();
         }
         let grant = self.client.grant_command(&["Write"], "topic", &[topic]);
-        BrokerError::refusal(format_args!("{error}; run: {grant}"))
+        StorageFailure::Denied(format!("{error}; run: {grant}"))
     }
 }
 
@@ -157,7 +189,8 @@ impl ConfigTopic for KafkaConfigTopic {
     }
 
     async fn append(&self, records: Vec<ConfigRecord>) -> Result<i64, BrokerError> {
-        self.write(&self.name, &records).await
+        let outcome = self.write(&self.name, &records).await;
+        outcome.map_err(StorageFailure::into_broker_error)
     }
 
     async fn store_offsets(
@@ -165,7 +198,8 @@ impl ConfigTopic for KafkaConfigTopic {
         topic: &str,
         records: Vec<ConfigRecord>,
     ) -> Result<(), BrokerError> {
-        self.write(topic, &records).await.map(drop)
+        let outcome = self.write(topic, &records).await;
+        outcome.map(drop).map_err(StorageFailure::into_broker_error)
     }
 
     async fn check_retention(&self) -> Result<Option<Finding>, BrokerError> {

@@ -6,11 +6,9 @@ use async_trait::async_trait;
 use tokio::sync::Mutex;
 
 use super::KafkaConfigTopic;
+use super::config_topic::StorageFailure;
 use crate::clock;
-use crate::sink::{BrokerError, BrokerErrorKind, ConfigRecord, ConfigTopic, Offsets, StatusTopic};
-
-/// How librdkafka and outboxd word a missing permission.
-const DENIAL_PHRASES: [&str; 2] = ["authorization failed", "lacks the permission"];
+use crate::sink::{BrokerError, ConfigRecord, ConfigTopic, Offsets, StatusTopic};
 
 pub(crate) struct KafkaStatusTopic {
     /// The topic is created and written like a config topic, but can have several partitions.
@@ -35,7 +33,9 @@ impl StatusTopic for KafkaStatusTopic {
         let since = i64::try_from(since).unwrap_or_default();
         let mut position = self.position.lock().await;
 
-        let reader = self.topic.take_reader().await.map_err(refuse_only_denial)?;
+        // Connecting needs no permission on the topic, so only the read can be denied.
+        let reader = self.topic.take_reader().await;
+        let reader = reader.map_err(BrokerError::unavailable)?;
         let read = reader.read_since(self.topic.name(), since, position.clone());
         let (records, ends) = read.await?;
         self.topic.keep_reader(reader).await;
@@ -45,32 +45,30 @@ impl StatusTopic for KafkaStatusTopic {
     }
 
     async fn write(&self, records: Vec<ConfigRecord>) -> Result<(), BrokerError> {
-        let outcome = self.topic.append(records).await;
+        let outcome = self.topic.write(self.topic.name(), &records).await;
         outcome.map(drop).map_err(refuse_only_denial)
     }
 }
 
-/// A config topic also refuses for its settings, and only the text tells that from a denial.
-fn refuse_only_denial(error: BrokerError) -> BrokerError {
-    let text = error.reasons.to_lowercase();
-    let is_denial = DENIAL_PHRASES.iter().any(|phrase| text.contains(phrase));
-    if error.kind == BrokerErrorKind::Refused && !is_denial {
-        return BrokerError::unavailable(error);
+/// A config topic also refuses for its settings, which must not look like a missing permission.
+fn refuse_only_denial(failure: StorageFailure) -> BrokerError {
+    match failure {
+        StorageFailure::Denied(reason) => BrokerError::refusal(reason),
+        StorageFailure::Other(error) => BrokerError::unavailable(error),
     }
-    error
 }
 
 #[cfg(test)]
 mod tests {
-    use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-
     use super::*;
+    use crate::sink::BrokerErrorKind;
 
     #[test]
     fn only_a_denial_stays_a_refusal() {
-        let kind = |reason: &str| refuse_only_denial(BrokerError::refusal(reason)).kind;
-        let denial = KafkaError::MessageProduction(RDKafkaErrorCode::TopicAuthorizationFailed);
-        assert_eq!(kind(&denial.to_string()), BrokerErrorKind::Refused);
-        assert_eq!(kind("its cleanup.policy"), BrokerErrorKind::Unreachable);
+        let denial = StorageFailure::Denied("any wording".to_owned());
+        assert_eq!(refuse_only_denial(denial).kind, BrokerErrorKind::Refused);
+
+        let other = StorageFailure::Other(BrokerError::refusal("its cleanup.policy"));
+        assert_eq!(refuse_only_denial(other).kind, BrokerErrorKind::Unreachable);
     }
 }
