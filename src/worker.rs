@@ -6,7 +6,7 @@
 //! - `sharing` leaves connectors to the replicas that `preference` selects.
 //! - `reporter` tells the other replicas about the connectors, in the format of `status_records`.
 //! - `requests` turns the REST API's requests into records.
-//! - `idle_slots` watches the slots of stopped, held, refused and deleted connectors.
+//! - `idle_slots` watches the slots of deleted connectors.
 //! - `offsets` lets Kafka Connect take the connectors back.
 //! - `host` has all I/O apart from the config topic, so that tests can replace it.
 //!

@@ -1,11 +1,13 @@
 //! Runs one connector, or several in one process.
 
 mod all;
+mod idle_slot;
 mod thread;
 
 use std::time::Duration;
 
 pub(crate) use all::{run_all, run_among_others};
+pub(crate) use idle_slot::watch_idle_slot;
 pub(crate) use thread::{CLOSING_GRACE, ThreadFailure, run_alone};
 
 use super::select;

@@ -1,4 +1,4 @@
-//! Watches the replication slots of stopped, held, refused and deleted connectors, which go on retaining WAL.
+//! Watches the replication slots of deleted connectors, which go on retaining WAL.
 //!
 //! The config topic does not keep a deleted connector, so its watch ends with the process.
 
@@ -11,9 +11,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::host::WorkerHost;
 use super::plan::MAX_CONNECTORS;
 use crate::config::{Connector, shared_slot};
+use crate::driver;
 use crate::model::scale_interval;
-use crate::ops::{ConnectorStatus, Monitor};
-use crate::{clock, driver};
+use crate::ops::Monitor;
 
 const INTERVAL: Duration = Duration::from_secs(30);
 
@@ -100,21 +100,4 @@ async fn watch(host: Arc<dyn WorkerHost>, former: Connector, monitor: Monitor) {
         gauge.set(retained);
         tokio::time::sleep(scale_interval(INTERVAL)).await;
     }
-}
-
-/// Reports the slot of a connector that does not run, as its relay would. Runs until dropped.
-pub(super) async fn watch_stopped(
-    host: &dyn WorkerHost,
-    config: &Connector,
-    status: &ConnectorStatus,
-) {
-    while driver::select(config).slot().is_some() {
-        let started_at = clock::now();
-        match host.log_in(config).await {
-            Ok(view) => status.record_slot(view.as_ref()),
-            Err(_) => status.record_slot_query_failure(started_at),
-        }
-        tokio::time::sleep(scale_interval(INTERVAL)).await;
-    }
-    std::future::pending().await
 }

@@ -8,7 +8,6 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::host::{CallError, ProcessExit, WorkerHost};
-use super::idle_slots::watch_stopped;
 use super::offsets::OffsetKey;
 use super::plan::Mode;
 use super::store::Restarts;
@@ -294,7 +293,7 @@ impl Launcher {
                     }
                 }
                 (_, Some(config)) if is_watching_slot => {
-                    let watch = watch_stopped(&*host, &config, &status);
+                    let watch = driver::watch_idle_slot(&config, &status, || host.log_in(&config));
                     status.alive_during(stop.run_until_cancelled(watch)).await;
                 }
                 _ => status.alive_during(stop.cancelled()).await,

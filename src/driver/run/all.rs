@@ -8,17 +8,16 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
+use super::idle_slot::watch_idle_slot;
 use super::thread::{ConnectorThread, ThreadFailure};
 use crate::config::{Connector, OnFatal};
-use crate::model::{Cause, ErrorClass, Problem, scale_interval};
+use crate::driver;
+use crate::model::{Cause, ErrorClass, Problem, SlotView, scale_interval};
 use crate::ops::{ConnectorStatus, Runbook};
 use crate::relay::{Failure, ProcessMode, RunFailure, recovery_command};
-use crate::{clock, driver};
 
 /// The delay before another start, if the system had no thread or descriptor for the connector.
 const RESOURCE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
-/// The interval between queries of the slot of a connector that has panicked.
-const SLOT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs connectors concurrently until a stop is requested. Log lines include the connector name.
 ///
@@ -96,39 +95,33 @@ async fn stay_failed(thread: &ConnectorThread, failure: ThreadFailure) {
     let has_panicked = matches!(failure, ThreadFailure::Panicked(_));
     report_failure(thread, &failure, is_retried);
 
+    let query = || query_slot(Arc::clone(&thread.config));
     tokio::select! {
         biased;
         () = status.alive_during(thread.stop.cancelled()) => {}
         () = status.wait_for_change(desired_state) => status.set_starting(),
         () = tokio::time::sleep(scale_interval(RESOURCE_RETRY_INTERVAL)), if is_retried => {}
-        () = watch_slot(thread), if has_panicked => {}
+        () = watch_idle_slot(&thread.config, status, query), if has_panicked => {}
     }
 }
 
-/// Reports the connector's slot as its relay would. Runs until dropped.
-async fn watch_slot(thread: &ConnectorThread) {
-    while driver::select(&thread.config).slot().is_some() {
-        let started_at = clock::now();
-        let config = Arc::clone(&thread.config);
-        let (sender, result) = oneshot::channel();
-        // A login can block, and the caller's thread serves HTTP. A failure drops the sender.
-        let _ = std::thread::Builder::new().spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build();
-            if let Ok(runtime) = runtime {
-                let source = driver::select(&config);
-                let _ = sender.send(runtime.block_on(source.log_in()));
-            }
-        });
+/// Queries the slot on a new thread, because a login can block and the caller's thread serves HTTP.
+/// Any failure drops the sender.
+fn query_slot(config: Arc<Connector>) -> oneshot::Receiver<Option<SlotView>> {
+    let (sender, result) = oneshot::channel();
+    let _ = std::thread::Builder::new().spawn(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
+        let Ok(runtime) = runtime else { return };
 
-        match result.await {
-            Ok(Ok(view)) => thread.status.record_slot(view.as_ref()),
-            _ => thread.status.record_slot_query_failure(started_at),
+        let source = driver::select(&config);
+        let outcome = runtime.block_on(source.log_in());
+        if let Ok(view) = outcome {
+            let _ = sender.send(view);
         }
-        tokio::time::sleep(scale_interval(SLOT_INTERVAL)).await;
-    }
-    std::future::pending().await
+    });
+    result
 }
 
 fn report_failure(thread: &ConnectorThread, failure: &ThreadFailure, is_retried: bool) {

@@ -90,12 +90,25 @@ async fn panic_in_a_task_fails_one_registered_connector_and_frees_its_slot() {
     let outboxd = &worker.process;
     let api = wait_for_panic(outboxd).await;
     faulty.wait_until_slot_is_free().await;
+    let retained_wal = async || outboxd.metric("outboxd_slot_retained_wal_bytes").await;
+    let before = eventually("the slot is monitored without a relay", async || {
+        let is_free = outboxd.metric("outboxd_slot_active").await == Some(0.0);
+        retained_wal()
+            .await
+            .filter(|bytes| is_free && !bytes.is_nan())
+    })
+    .await;
+    faulty.insert_event("CLM-1", "{}").await;
+    eventually("the slot retains more WAL", async || {
+        retained_wal().await.filter(|bytes| *bytes > before)
+    })
+    .await;
+
     outboxd
         .wait_for_connector_state("other", State::Streaming)
         .await;
     assert_delivers(&healthy).await;
 
-    faulty.insert_event("CLM-1", "{}").await;
     let restart = "/connectors/test/restart?includeTasks=true&onlyFailed=true";
     api.expect("POST", restart, &Value::Null).await;
     faulty.wait_until_confirmed().await;
