@@ -46,7 +46,7 @@ use crate::model::{Problem, scale_interval};
 use crate::ops::{Monitor, Registrar, WorkerStatus};
 use crate::relay::RunFailure;
 use fleet::Fleet;
-use host::{ProcessExit, ThreadHost, WorkerHost};
+use host::{ThreadHost, WorkerHost};
 use member::Launcher;
 use retention::RetentionWatch;
 
@@ -62,7 +62,7 @@ const MAX_VALIDATIONS: usize = 4;
 /// A worker that has not been started.
 pub(crate) struct Worker {
     shared: Arc<Shared>,
-    exits: mpsc::Receiver<ProcessExit>,
+    exits: mpsc::Receiver<RunFailure>,
 }
 
 /// What the worker's loop shares with the requests.
@@ -182,10 +182,8 @@ impl Worker {
                 );
             }
         }
-        match exit.or_else(|| self.exits.try_recv().ok()) {
-            None => Ok(()),
-            Some(ProcessExit::Failed(failure)) => Err(failure),
-        }
+        let failure = exit.or_else(|| self.exits.try_recv().ok());
+        failure.map_or(Ok(()), Err)
     }
 }
 

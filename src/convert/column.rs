@@ -17,7 +17,7 @@ pub use modes::{BinaryMode, DecimalMode, HstoreMode, IntervalMode, Modes, TimeMo
 use super::avro::AvroError;
 use super::bytes::decode_bytea;
 use super::{ConvertError, Converter, Data, Kind, Schema};
-use crate::model::{ColumnType, MatchError, TypeName, TypeOid, TypeVariant, UserType};
+use crate::model::{ColumnType, MatchError, TypeName, TypeOid, TypeVariant, UserType, Value};
 
 const JSON_SCHEMA_NAME: &str = "io.debezium.data.Json";
 
@@ -334,6 +334,15 @@ impl Column {
     /// Returns the value that the event router reads for NULL (`Struct.get`): the default, if any.
     pub(crate) fn null_value(&self) -> Data {
         self.schema.default.clone().unwrap_or(Data::Null)
+    }
+
+    /// Returns a value as it is written, or the default for NULL. Returns `None` unless that is text.
+    pub(crate) fn text_or_default<'t>(&'t self, value: Value<'t>) -> Option<&'t str> {
+        match (value, &self.schema.default) {
+            (Value::Text(text), _) => std::str::from_utf8(text).ok(),
+            (Value::Null, Some(Data::Text(default))) => Some(default),
+            _ => None,
+        }
     }
 
     /// Checks that values of a dropped type can be encoded from what its name implies.

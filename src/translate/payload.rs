@@ -250,7 +250,10 @@ impl PayloadProcessing {
         state: &mut TranslationState,
         arena: &mut Vec<u8>,
     ) -> Result<Option<Piece<'static>>, TranslationFailure> {
-        let Some((expansion, text)) = self.expandable_text(input.payload) else {
+        let Some(expansion) = self.expansion else {
+            return Ok(None);
+        };
+        let Some(text) = self.column.text_or_default(input.payload) else {
             return Ok(None);
         };
         let outbox = || Outbox::Table(input.table.clone());
@@ -352,16 +355,6 @@ impl PayloadProcessing {
         Ok(is_blank(text)
             || may_be_bytea
                 && matches!(self.column.read(text)?, Data::Text(text) if text.is_empty()))
-    }
-
-    /// Returns the payload's text if expansion is enabled.
-    fn expandable_text<'t>(&'t self, payload: Value<'t>) -> Option<(Expansion, &'t str)> {
-        let expansion = self.expansion?;
-        match (payload, &self.column.schema().default) {
-            (Value::Text(text), _) => Some((expansion, std::str::from_utf8(text).ok()?)),
-            (Value::Null, Some(Data::Text(default))) => Some((expansion, default)),
-            _ => None,
-        }
     }
 }
 

@@ -39,7 +39,7 @@ pub(super) trait WorkerHost: Send + Sync {
         config: Connector,
         status: ConnectorStatus,
         stop: CancellationToken,
-    ) -> Result<(), ProcessExit>;
+    ) -> Result<(), RunFailure>;
 }
 
 /// The reason that a call to the host has no result.
@@ -48,11 +48,6 @@ pub(super) enum CallError<E> {
     Returned(E),
     /// The call's thread could not start, or has panicked.
     Thread(String),
-}
-
-/// The end of a connector's run that also ends the process.
-pub(super) enum ProcessExit {
-    Failed(RunFailure),
 }
 
 /// The host that makes each call on its own thread.
@@ -84,9 +79,8 @@ impl WorkerHost for ThreadHost {
         config: Connector,
         status: ConnectorStatus,
         stop: CancellationToken,
-    ) -> Result<(), ProcessExit> {
-        let run = driver::run_among_others(config, status, stop, self.shutdown.clone());
-        run.await.map_err(ProcessExit::Failed)
+    ) -> Result<(), RunFailure> {
+        driver::run_among_others(config, status, stop, self.shutdown.clone()).await
     }
 }
 

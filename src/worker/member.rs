@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::host::{CallError, ProcessExit, WorkerHost};
+use super::host::{CallError, WorkerHost};
 use super::offsets::OffsetKey;
 use super::plan::Mode;
 use super::store::Restarts;
@@ -15,6 +15,7 @@ use crate::config::{ConfigErrors, Connector, WorkerConfig, mask_secrets, reduce_
 use crate::driver;
 use crate::model::{Cause, Lsn, Problem, SubmittedConfig, TargetState};
 use crate::ops::{ConnectorInfo, ConnectorStatus, IdleState, Monitor, Registration, Standing};
+use crate::relay::RunFailure;
 
 /// A callback that adds a connector to the monitor.
 pub(crate) type StatusFactory = Box<dyn Fn(&Connector) -> ConnectorStatus + Send + Sync>;
@@ -24,7 +25,7 @@ pub(super) struct Launcher {
     pub(super) host: Arc<dyn WorkerHost>,
     pub(super) monitor: Monitor,
     pub(super) new_status: StatusFactory,
-    pub(super) exits: mpsc::Sender<ProcessExit>,
+    pub(super) exits: mpsc::Sender<RunFailure>,
     pub(super) shutdown: CancellationToken,
 }
 
@@ -52,8 +53,10 @@ pub(super) struct Task {
     /// Whether the member has been loaded again since the task started, or its stop is overdue.
     pub(super) is_outdated: bool,
     pub(super) is_watching_slot: bool,
-    /// The time for which the worker waits for a stop. It is zero once that has passed in vain.
-    pub(super) patience: Duration,
+    /// The time for which the worker waits for a stop.
+    pub(super) stop_timeout: Duration,
+    /// Whether that time has passed in vain, so that the worker does not wait again.
+    pub(super) is_stop_overdue: bool,
     /// The key of Debezium's offset, and the position that was last passed on for it.
     pub(super) offset: Option<(OffsetKey, Option<Lsn>)>,
     pub(super) stop: CancellationToken,
@@ -70,11 +73,11 @@ impl Task {
 
     /// Waits for a stopped task, but not for a stalled one, which would hold up all other changes.
     pub(super) async fn wait_for_end(&mut self, stopped_at: Instant) {
-        if self.patience.is_zero() {
+        if self.is_stop_overdue {
             return;
         }
 
-        let deadline = stopped_at + self.patience;
+        let deadline = stopped_at + self.stop_timeout;
         let has_ended = timeout_at(deadline, self.finished.cancelled())
             .await
             .is_ok();
@@ -83,9 +86,9 @@ impl Task {
                 connector = self.status.name(),
                 "The connector has not stopped within {} s, and changes to it wait until it has. If \
                  it does not, restart the process.",
-                self.patience.as_secs()
+                self.stop_timeout.as_secs()
             );
-            self.patience = Duration::ZERO;
+            self.is_stop_overdue = true;
             self.is_outdated = true;
         }
     }
@@ -269,7 +272,8 @@ impl Launcher {
             status: status.clone(),
             is_outdated: false,
             is_watching_slot,
-            patience: shutdown_timeout.unwrap_or_default() + driver::CLOSING_GRACE,
+            stop_timeout: shutdown_timeout.unwrap_or_default() + driver::CLOSING_GRACE,
+            is_stop_overdue: false,
             offset: member
                 .version
                 .and(config.as_ref())

@@ -135,7 +135,9 @@ impl AvroPayloadEncoder {
     ) -> Result<EncodedPayload, AvroError> {
         let identity = &mut EnvelopeIdentity { version, name };
         let (mut schema, mut expansion_error) = (None, None);
-        if let Some((expansion, text)) = self.format.expandable_text(payload) {
+        if let Some(expansion) = self.format.expansion
+            && let Some(text) = self.format.column.text_or_default(payload)
+        {
             let expander = Expander {
                 format: &self.format,
                 cache: &mut self.cache,
@@ -183,15 +185,6 @@ impl AvroPayloadEncoder {
 }
 
 impl Format {
-    fn expandable_text<'t>(&'t self, payload: Value<'t>) -> Option<(Expansion, &'t str)> {
-        let expansion = self.expansion?;
-        match (payload, &self.column.schema().default) {
-            (Value::Text(text), _) => Some((expansion, std::str::from_utf8(text).ok()?)),
-            (Value::Null, Some(Data::Text(default))) => Some((expansion, default)),
-            _ => None,
-        }
-    }
-
     /// Derives the schema of a value with this payload.
     fn derive(
         &self,

@@ -73,10 +73,10 @@ impl ConnectorThread {
             })
             .map_err(lacks_resources)?;
 
-        let patience = self.config.delivery.shutdown_timeout + CLOSING_GRACE;
+        let stop_timeout = self.config.delivery.shutdown_timeout + CLOSING_GRACE;
         let overdue = async {
             self.shutdown.cancelled().await;
-            tokio::time::sleep(patience).await;
+            tokio::time::sleep(stop_timeout).await;
         };
         tokio::select! {
             biased;
@@ -86,7 +86,7 @@ impl ConnectorThread {
                     connector = self.status.name(),
                     "The connector has not stopped within {} s; exiting without it. Its unconfirmed \
                      events will be sent again.",
-                    patience.as_secs()
+                    stop_timeout.as_secs()
                 );
                 Ok(())
             }

@@ -18,7 +18,7 @@ use crate::model::{Fix, SlotView, SubmittedConfig};
 use crate::ops::{ConnectorStatus, Monitor};
 use crate::relay::{Failure, RunFailure};
 use crate::sink::{BrokerError, BrokerErrorKind, ConfigRecord, ConfigTail, ConfigTopic};
-use crate::worker::host::{CallError, ProcessExit, WorkerHost};
+use crate::worker::host::{CallError, WorkerHost};
 
 /// The duration of a call. Whatever the previous call has caused happens before it ends.
 pub(super) const LATENCY: Duration = Duration::from_millis(10);
@@ -279,11 +279,11 @@ impl WorkerHost for Peers {
         config: Connector,
         status: ConnectorStatus,
         stop: CancellationToken,
-    ) -> Result<(), ProcessExit> {
+    ) -> Result<(), RunFailure> {
         let name = &config.name;
         if self.has(Fault::FatalError) {
             let failure = Failure::Unusable("the slot is lost".to_owned());
-            return Err(ProcessExit::Failed(RunFailure::Stopped(failure)));
+            return Err(RunFailure::Stopped(failure));
         }
 
         self.log(format_args!("{name} starts"));

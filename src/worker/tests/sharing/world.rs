@@ -13,10 +13,11 @@ use crate::config::{ConfigErrors, Connector, LoadedConnector};
 use crate::model::finding::Finding;
 use crate::model::{Cause, Problem, SlotView, SubmittedConfig};
 use crate::ops::ConnectorStatus;
+use crate::relay::RunFailure;
 use crate::sink::{
     BrokerError, ConfigRecord, ConfigTail, ConfigTopic, GroupView, ReplicaGroup, StatusTopic,
 };
-use crate::worker::host::{CallError, ProcessExit, WorkerHost};
+use crate::worker::host::{CallError, WorkerHost};
 use crate::worker::tests::peers::load_connector;
 use crate::worker::tests::topic::Topic;
 
@@ -153,7 +154,7 @@ impl WorkerHost for Link {
         config: Connector,
         status: ConnectorStatus,
         stop: CancellationToken,
-    ) -> Result<(), ProcessExit> {
+    ) -> Result<(), RunFailure> {
         let name = &config.name;
         self.relays.lock().insert(name.clone(), status.clone());
         while !stop.is_cancelled() && !self.has(Fault::Killed) {
