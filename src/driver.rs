@@ -31,7 +31,9 @@ pub(crate) use check::{check_connector, would_fall_back};
 pub(crate) use command::{CommandError, Output};
 pub(crate) use dead_rows::DeadRows;
 pub(crate) use interface::{SkipTarget, SourceDriver};
-pub(crate) use run::{CLOSING_GRACE, ThreadFailure, run, run_all, run_alone, run_among_others};
+pub(crate) use run::{
+    CLOSING_GRACE, ThreadFailure, run, run_all, run_alone, run_among_others, watch_idle_slot,
+};
 pub(crate) use setup::SetupRequest;
 pub(crate) use status::SourceBacklog;
 pub(crate) use takeover::{Predecessor, Takeover};

@@ -132,7 +132,8 @@ fn report_failure(thread: &ConnectorThread, failure: &ThreadFailure, is_retried:
     let problem = match failure {
         ThreadFailure::Failed(error) => Runbook::refer(error.to_problem()),
         ThreadFailure::Panicked(panic) => {
-            let detail = format!("{panic}; no event is lost, so restart the connector");
+            let detail =
+                format!("{panic}; nothing is delivered here until you restart the connector");
             let problem = Runbook::refer(Problem::new(Cause::RelayPanicked, detail));
             status.record_problem(ErrorClass::Fatal, &problem);
 
