@@ -22,6 +22,7 @@ mod runbook;
 mod runbook_variables;
 mod setup;
 mod status;
+mod terminal;
 mod traces;
 mod verdict;
 
@@ -39,6 +40,7 @@ use crate::ops::{COMMIT, ConnectorInfo, LogFormat, Monitor};
 use crate::relay::Stop;
 use crate::spelling::spell;
 use events::{audit, dead, find, peek, replay, skip};
+use terminal::{Screen, Tone};
 
 /// The process exit code. These values are a stable interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,6 +73,10 @@ struct Cli {
     /// Format of the log written to standard error. Set OUTBOXD_LOG=debug for more detail.
     #[arg(long, value_enum, default_value_t, global = true)]
     log_format: LogFormat,
+    /// On a terminal, also list the checks that have passed, and shorten nothing. Redirected output
+    /// is always complete.
+    #[arg(long, global = true)]
+    verbose: bool,
     #[command(subcommand)]
     command: Command,
 }
@@ -91,6 +97,7 @@ Environment variables:
   OUTBOXD_SECRETS_DIR     Directory of mounted Secrets (default /run/outboxd/secrets)
   OUTBOXD_CONFIGMAPS_DIR  Directory of mounted ConfigMaps (default /run/outboxd/configmaps)
   OUTBOXD_LOG             Log level, or filter directives in RUST_LOG syntax
+  NO_COLOR                If set, reports, help and the log have no colour
 
 To export spans for events that have a trace context (same meaning as in the OpenTelemetry SDKs):
   OTEL_EXPORTER_OTLP_ENDPOINT and the other OTEL_* variables in docs/operate/tracing.md
@@ -270,9 +277,12 @@ fn definition() -> clap::Command {
 
 /// Parses the command line and runs the command.
 pub fn main() -> ExitCode {
-    // clap exits the process itself: with code 0 after --help or --version, and 2 on invalid usage.
-    let matches = definition().get_matches();
-    let arguments = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let matches = definition().try_get_matches();
+    let arguments = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
+        Ok(arguments) => arguments,
+        Err(error) => return print_usage(&error).into(),
+    };
+    terminal::set_verbose(arguments.verbose);
     // Any other first call makes OpenSSL free its state at exit, while detached threads still use it.
     openssl::init();
     let format = arguments.log_format;
@@ -307,20 +317,67 @@ pub fn main() -> ExitCode {
     }
 }
 
-#[expect(clippy::print_stderr, reason = "user-facing error output")]
-fn print_error(message: &dyn std::fmt::Display, exit: Exit) -> Exit {
-    eprintln!("outboxd: {}", spell(message.to_string()));
+/// Prints the help, the version or a usage error, all of which clap returns as errors.
+fn print_usage(error: &clap::Error) -> Exit {
+    let (screen, exit) = if error.use_stderr() {
+        (Screen::stderr(), Exit::Usage)
+    } else {
+        (Screen::stdout(), Exit::Clean)
+    };
+    let Some(screen) = screen else { error.exit() };
+
+    let text = if screen.has_colour {
+        error.render().ansi().to_string()
+    } else {
+        error.render().to_string()
+    };
+    let text = terminal::render_help(screen, &text);
+    if error.use_stderr() {
+        let _ = writeln!(std::io::stderr(), "{text}");
+    } else {
+        Screen::print(&text);
+    }
     exit
 }
 
-/// Prints a line to standard output, spelt for the connector's file.
-fn print_line(message: &dyn std::fmt::Display) {
-    print_data(&spell(message.to_string()));
+#[expect(clippy::print_stderr, reason = "user-facing error output")]
+fn print_error(message: &dyn std::fmt::Display, exit: Exit) -> Exit {
+    let text = spell(message.to_string());
+    let tone = if exit == Exit::Clean {
+        Tone::Neutral
+    } else {
+        Tone::Bad
+    };
+    match Screen::stderr() {
+        Some(screen) => eprintln!("{}", terminal::render_error(screen, tone, &text)),
+        None => eprintln!("outboxd: {text}"),
+    }
+    exit
 }
 
-/// Prints the user's data unchanged. Write errors, such as a closed pipe, are ignored.
+/// Prints a message to standard output, spelt for the connector's file. On a terminal, its prose is
+/// wrapped and coloured, while SQL and indented commands stay as they are.
+fn print_line(message: &dyn std::fmt::Display) {
+    let text = spell(message.to_string());
+    match Screen::stdout() {
+        Some(screen) => Screen::print(&terminal::render_text(screen, &text)),
+        None => print_data(&text),
+    }
+}
+
+/// Prints a document, such as JSON or a script, spelt for the connector's file but never wrapped.
+fn print_verbatim(document: &dyn std::fmt::Display) {
+    print_data(&spell(document.to_string()));
+}
+
+/// Prints the user's data unchanged, except that a terminal gets no control characters. Write
+/// errors, such as a closed pipe, are ignored.
 fn print_data(message: &dyn std::fmt::Display) {
-    let _ = writeln!(std::io::stdout(), "{message}");
+    if Screen::stdout().is_some() {
+        Screen::print(&terminal::escape_controls(&message.to_string()));
+    } else {
+        let _ = writeln!(std::io::stdout(), "{message}");
+    }
 }
 
 /// Standard output and standard error, for the drivers.

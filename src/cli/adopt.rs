@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::config_args::ConfigArgs;
+use super::terminal::{Screen, Tone};
 use super::{Exit, print_error, print_line, run_command};
 use crate::driver::{self, Predecessor, Takeover};
 
@@ -61,8 +62,15 @@ fn check_takeover(sources: &ConfigArgs, connector: PathBuf, fresh: &[String]) ->
                 return Ok(worker::report(&config, &history, verdict).await);
             }
         };
-        print_line(&takeover.summary);
-        let exit = print_verdict(&takeover);
+
+        let is_terminal = Screen::stdout().is_some();
+        if !is_terminal {
+            print_line(&takeover.summary);
+        }
+        let exit = print_verdict(&takeover, is_terminal);
+        if is_terminal {
+            print_line(&takeover.summary);
+        }
         print_line(&takeover.steps);
         Ok(exit)
     })
@@ -73,12 +81,19 @@ fn print_verdict(
     Takeover {
         blockers, warning, ..
     }: &Takeover,
+    is_terminal: bool,
 ) -> Exit {
+    let mark = |tone: Tone| if is_terminal { tone.mark() } else { "" };
     if blockers.is_empty() {
-        print_line(&format_args!("Taking over is safe. {warning}\n"));
+        let separator = if is_terminal { '\n' } else { ' ' };
+        let mark = mark(Tone::Good);
+        print_line(&format_args!(
+            "{mark}Taking over is safe.{separator}{warning}\n"
+        ));
         return Exit::Clean;
     }
-    print_line(&"Taking over is NOT safe:");
+
+    print_line(&format_args!("{}Taking over is NOT safe:", mark(Tone::Bad)));
     blockers
         .iter()
         .for_each(|reason| print_line(&format_args!("- {reason}")));

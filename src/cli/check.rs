@@ -1,17 +1,19 @@
 //! `outboxd check`: inspects the database and the broker and prints the findings.
 
+use std::cmp::Reverse;
 use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::{Value, json};
 
 use super::config_args::{ConfigArgs, LoadError};
+use super::terminal::{Diagnostic, Screen, TerminalReport, Tone};
 use super::verdict::{CommandVerdict, InstanceArgs, describe};
 use super::{Exit, Terminal, block_on, print_data, print_error, print_line, traces};
 use crate::config::ConfigFinding;
 use crate::driver::check_connector;
 use crate::model::finding::{Finding, Severity};
-use crate::model::{Cause, Fix, ProblemSeverity};
+use crate::model::{Cause, Fix, ProblemSeverity, quantity};
 use crate::spelling::spell;
 
 /// `outboxd check`
@@ -81,6 +83,16 @@ impl CheckArgs {
             let verdict = self.instance.ask(&loaded.config, &self.sources);
             if self.json {
                 print_json(Some(name), &origin, &findings, &verdict);
+            } else if let Some(screen) = Screen::stdout() {
+                let subject = if connectors.len() == 1 {
+                    name
+                } else {
+                    format!("{name} ({origin})")
+                };
+                report_connector(&subject, &findings, &verdict).print(screen);
+                if connectors.last() != Some(connector) {
+                    print_line(&"");
+                }
             } else {
                 print_line(&format_args!("{origin}: connector {name}\n"));
                 print_text(&findings, &verdict);
@@ -122,8 +134,11 @@ impl CheckArgs {
         let findings = block_on(check).ok().flatten().unwrap_or_default();
 
         if !self.json {
+            let shows_passed = Screen::stdout().is_none_or(|screen| screen.is_verbose);
             for finding in &findings {
-                print_line(&format_finding(finding));
+                if shows_passed || finding.severity > Severity::Ok {
+                    print_line(&format_finding(finding));
+                }
             }
         } else if !findings.is_empty() {
             print_unchecked("the config topic", &findings, "this is not a connector");
@@ -133,6 +148,75 @@ impl CheckArgs {
             |finding: &Finding| finding.cause.map_or(finding.severity, |_| Severity::Wait);
         findings.iter().map(severity).max().unwrap_or(Severity::Ok)
     }
+}
+
+/// Builds the report for a terminal, with what the running instance says.
+fn report_connector(name: &str, findings: &[Finding], verdict: &CommandVerdict) -> TerminalReport {
+    let has_failure = findings.iter().any(Finding::is_failure);
+    let mut report = report_findings(name, findings);
+    report.problems.extend(verdict.diagnostics());
+    if has_failure {
+        return report;
+    }
+
+    match verdict.tone() {
+        Tone::Good => report.verdict = format!("{name} is delivering"),
+        Tone::Warning => report.verdict += "; the running instance has a warning",
+        Tone::Bad => {
+            report.tone = Tone::Bad;
+            report.verdict += ", but the running instance needs attention now";
+        }
+        Tone::Neutral => {
+            let headline = verdict.headline();
+            let (_, text) = headline.split_once(": ").unwrap_or_default();
+            let label = if verdict.is_unknown() {
+                "unknown"
+            } else {
+                "info"
+            };
+            let diagnostic = Diagnostic::new(Tone::Neutral, label, text.to_owned());
+            report.problems.push(diagnostic);
+        }
+    }
+    report
+}
+
+/// Builds the report for a terminal, whose verdict says whether `subject` can start.
+pub(super) fn report_findings(subject: &str, findings: &[Finding]) -> TerminalReport {
+    let (tone, outlook) = match findings.iter().map(|finding| finding.severity).max() {
+        Some(Severity::Error) => (Tone::Bad, "cannot start"),
+        Some(Severity::Wait) => (Tone::Bad, "would start, but would not deliver events yet"),
+        _ => (Tone::Good, "can start"),
+    };
+    let mut report = TerminalReport::new(tone, format!("{subject} {outlook}"));
+
+    let mut findings = Vec::from_iter(findings);
+    findings.sort_by_key(|finding| Reverse(finding.severity));
+    let mut passed = Vec::new();
+    for finding in findings {
+        let text = spell(finding.what.clone());
+        let tone = match finding.severity {
+            Severity::Ok => {
+                passed.push(format!("ok: {text}"));
+                continue;
+            }
+            Severity::Unknown => Tone::Neutral,
+            Severity::Warning => Tone::Warning,
+            Severity::Wait | Severity::Error => Tone::Bad,
+        };
+        let fix = finding.mend.clone().map(|fix| match fix {
+            Fix::Sql(sql) => Fix::Sql(spell(sql)),
+            Fix::Do(action) => Fix::Do(spell(action)),
+        });
+        report.problems.push(Diagnostic {
+            fix,
+            ..Diagnostic::new(tone, label(finding.severity), text)
+        });
+    }
+
+    let summary = format!("{} passed", quantity(passed.len(), "check", "checks"));
+    report.set_passed(summary, passed);
+    report
 }
 
 fn print_text(findings: &[Finding], verdict: &CommandVerdict) {
@@ -265,6 +349,24 @@ mod tests {
         let verdict = CommandVerdict::unknown(String::new());
         assert!(
             format_summary(&[finding], &verdict).starts_with("errors: 1, waiting: 0, warnings: 0")
+        );
+    }
+
+    #[test]
+    fn terminal_is_told_that_no_instance_responds_unless_a_check_fails() {
+        let screen = Screen {
+            width: 200,
+            has_colour: false,
+            is_verbose: false,
+        };
+        let verdict = CommandVerdict::unknown("nothing responds".to_owned());
+        let render = |finding| report_connector("a", &[finding], &verdict).render(screen);
+
+        let healthy = render(Finding::ok("Well."));
+        assert!(healthy.starts_with("✓ a can start\n\nunknown: cannot tell"));
+        assert_eq!(
+            render(Finding::error("Bad.", Fix::Do("mend it".to_owned()))),
+            "✗ a cannot start\n\nerror: Bad.\n  -> mend it"
         );
     }
 

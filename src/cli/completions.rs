@@ -3,7 +3,7 @@
 use clap::{Args, Command};
 use clap_complete::Shell;
 
-use super::{Exit, print_line};
+use super::{Exit, print_verbatim};
 
 const INSTALL_HELP: &str = "\
 To enable completion, add the line for your shell to its startup file:
@@ -26,7 +26,7 @@ impl CompletionsArgs {
         // The generator panics on a write error, such as a closed pipe, so it gets a buffer.
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut cli, name, &mut script);
-        print_line(&String::from_utf8_lossy(&script).trim_end());
+        print_verbatim(&String::from_utf8_lossy(&script).trim_end());
         Exit::Clean
     }
 }

@@ -1,12 +1,15 @@
 //! `outboxd explain`: shows how each configuration property is interpreted.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
 use super::config_args::ConfigArgs;
-use super::{Exit, print_error, print_line};
-use crate::config::{self, ExplainedProperty, FileExplanation};
+use super::terminal::{Detail, Diagnostic, Screen, TerminalReport, Tone};
+use super::{Exit, print_error, print_line, print_verbatim};
+use crate::config::{self, ExplainedProperty, FileExplanation, PropertyStatus};
+use crate::model::quantity;
+use crate::spelling::spell;
 
 /// `outboxd explain`
 #[derive(Debug, Args)]
@@ -29,7 +32,7 @@ pub(super) struct ExplainArgs {
 impl ExplainArgs {
     pub(super) fn execute(self) -> Exit {
         if self.all {
-            print_line(&config::reference().trim_end());
+            print_verbatim(&config::reference().trim_end());
             return Exit::Clean;
         }
         let connectors = match self.sources.connectors(self.connectors) {
@@ -45,9 +48,14 @@ impl ExplainArgs {
         }
         if self.json {
             match serde_json::to_string_pretty(&explanations) {
-                Ok(json) => print_line(&json),
+                Ok(json) => print_verbatim(&json),
                 Err(error) => return print_error(&error, Exit::Failed),
             }
+        } else if let Some(screen) = Screen::stdout() {
+            let files = connectors.iter().zip(&explanations);
+            let reports =
+                files.map(|(file, explanation)| report_file(file, explanation).render(screen));
+            Screen::print(&Vec::from_iter(reports).join("\n\n"));
         } else {
             for (connector, explanation) in connectors.iter().zip(&explanations) {
                 // An environment-only configuration has no file; the "Read as" line identifies it.
@@ -67,13 +75,73 @@ impl ExplainArgs {
     }
 }
 
+/// Builds the report for a terminal. Beside errors, everything else is optional.
+fn report_file(file: &Path, explanation: &FileExplanation) -> TerminalReport {
+    let subject = if file.as_os_str().is_empty() {
+        "The configuration".to_owned()
+    } else {
+        file.display().to_string()
+    };
+    let mut report = match explanation.problems.len() {
+        0 => TerminalReport::new(Tone::Good, format!("{subject} is valid")),
+        count => {
+            let errors = quantity(count, "error", "errors");
+            TerminalReport::new(Tone::Bad, format!("{subject} has {errors}"))
+        }
+    };
+
+    for (tone, label, texts) in [
+        (Tone::Bad, "error", &explanation.problems),
+        (Tone::Warning, "warning", &explanation.warnings),
+    ] {
+        let diagnose = |text: &String| Diagnostic::new(tone, label, spell(text.clone()));
+        report.problems.extend(texts.iter().map(diagnose));
+    }
+
+    let mut honoured = Vec::new();
+    let mut others = Vec::new();
+    for property in &explanation.properties {
+        // With this indentation, the description is wrapped as prose.
+        let text = spell(format_property(property, "  ").trim_end().to_owned());
+        match property.status {
+            PropertyStatus::Honoured => honoured.push(text),
+            _ => others.push(text),
+        }
+    }
+    let count = quantity(honoured.len(), "option is", "options are");
+    report.set_passed(format!("{count} honoured"), honoured);
+
+    let mut paragraphs = Vec::new();
+    if !explanation.form.is_empty() {
+        paragraphs.push(format!("Read as {}.", explanation.form));
+    }
+    if let Some(worker) = &explanation.worker {
+        paragraphs.push(format!("The Connect worker is {worker}."));
+    }
+    if !others.is_empty() {
+        paragraphs.push(others.join("\n"));
+    }
+    if !explanation.differences.is_empty() {
+        let list = explanation.differences.join("\n- ");
+        paragraphs.push(spell(format!("Differences from Debezium:\n- {list}")));
+    }
+
+    let text = paragraphs.join("\n\n");
+    report.details.push(if explanation.problems.is_empty() {
+        Detail::Essential(text)
+    } else {
+        Detail::Optional(text)
+    });
+    report
+}
+
 pub(super) fn format_explanation(explanation: &FileExplanation) -> String {
     let mut output = String::new();
     if let Some(worker) = &explanation.worker {
         output.push_str(&format!("The Connect worker is {worker}.\n\n"));
     }
     for property in &explanation.properties {
-        output.push_str(&format_property(property));
+        output.push_str(&format_property(property, "    "));
     }
     let mut section = |title: &str, items: &[String]| {
         if !items.is_empty() {
@@ -89,7 +157,7 @@ pub(super) fn format_explanation(explanation: &FileExplanation) -> String {
     output
 }
 
-fn format_property(property: &ExplainedProperty) -> String {
+fn format_property(property: &ExplainedProperty, indent: &str) -> String {
     let ExplainedProperty {
         key,
         value,
@@ -107,7 +175,7 @@ fn format_property(property: &ExplainedProperty) -> String {
         meaning => format!(" ({})", meaning.trim_end_matches('.')),
     };
     format!(
-        "{key} = {value}    [{origin}]\n    {}{reason}{meaning}\n",
+        "{key} = {value}    [{origin}]\n{indent}{}{reason}{meaning}\n",
         status.label()
     )
 }
@@ -115,7 +183,6 @@ fn format_property(property: &ExplainedProperty) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::PropertyStatus;
 
     #[test]
     fn worker_is_named_in_text_and_json() {
@@ -145,7 +212,7 @@ mod tests {
             meaning: "Pause.".to_owned(),
         };
         assert_eq!(
-            format_property(&property),
+            format_property(&property, "    "),
             "poll.interval.ms = 500    [c.json:7]\n    no effect here, a reason (Pause)\n"
         );
     }

@@ -5,11 +5,13 @@ use clap::{Args, Subcommand};
 
 use super::config_args::ConnectorArgs;
 use super::events::records::escape_line;
+use super::terminal::{Detail, Diagnostic, Screen, TerminalReport, Tone};
 use super::{Exit, print_error, print_line, run_command};
 use crate::config::Settings;
 use crate::driver::{self, CommandError};
-use crate::model::format_millis;
-use crate::relay::StoredGaps;
+use crate::model::{format_millis, quantity};
+use crate::relay::{ExpectedGap, GapList, StoredGaps};
+use crate::spelling::spell;
 
 /// `outboxd gaps`
 #[derive(Debug, Args)]
@@ -71,35 +73,91 @@ impl GapsArgs {
 
 async fn list(config: &Settings, stored: StoredGaps<'_>) -> Result<Exit, CommandError> {
     let gaps = stored.list().await?;
-    for dismissal in &gaps.dismissed {
-        let seconds = i64::try_from(dismissal.time).ok();
-        let time = seconds.and_then(|seconds| format_millis(seconds * 1000));
-        print_line(&format_args!(
-            "Gap {} was closed at {}: {}",
-            dismissal.id,
-            time.unwrap_or_default(),
-            escape_line(&dismissal.reason)
-        ));
-    }
-    for gap in gaps.all() {
-        print_line(&gaps.view(config, gap).description);
-    }
     if !gaps.is_stored {
+        print_stored(config, &gaps);
         let message = "gaps are not stored, so only the status page of a running outboxd shows all of them; \
                        `outboxd check` prints the SQL that allows storing them";
         return Ok(print_error(&message, Exit::Failed));
     }
 
-    let expected = stored.forecast().await?.expected;
-    for gap in &expected {
-        print_line(&format_args!("{}.", gap.finding()));
+    let forecast = stored.forecast().await;
+    let expected = forecast
+        .inspect_err(|_| print_stored(config, &gaps))?
+        .expected;
+    let is_clean = gaps.open.is_empty() && expected.iter().all(ExpectedGap::is_routine);
+
+    if let Some(screen) = Screen::stdout() {
+        report_gaps(config, &gaps, &expected, is_clean).print(screen);
+    } else {
+        print_stored(config, &gaps);
+        for gap in &expected {
+            print_line(&format_args!("{}.", gap.finding()));
+        }
+        if is_clean {
+            print_line(&"No gap is open.");
+        }
+    }
+    Ok(if is_clean { Exit::Clean } else { Exit::Failed })
+}
+
+fn print_stored(config: &Settings, gaps: &GapList) {
+    for line in describe_closed(gaps) {
+        print_line(&line);
+    }
+    for gap in gaps.all() {
+        print_line(&gaps.view(config, gap).description);
+    }
+}
+
+fn describe_closed(gaps: &GapList) -> impl Iterator<Item = String> {
+    gaps.dismissed.iter().map(|dismissal| {
+        let seconds = i64::try_from(dismissal.time).ok();
+        let time = seconds.and_then(|seconds| format_millis(seconds * 1000));
+        format!(
+            "Gap {} was closed at {}: {}",
+            dismissal.id,
+            time.unwrap_or_default(),
+            escape_line(&dismissal.reason)
+        )
+    })
+}
+
+/// Builds the report for a terminal.
+fn report_gaps(
+    config: &Settings,
+    gaps: &GapList,
+    expected: &[ExpectedGap],
+    is_clean: bool,
+) -> TerminalReport {
+    let (tone, verdict) = match gaps.open.len() {
+        _ if is_clean => (Tone::Good, "No gap is open".to_owned()),
+        0 => (Tone::Bad, "The next start may open a gap".to_owned()),
+        count => (Tone::Bad, quantity(count, "gap is open", "gaps are open")),
+    };
+    let mut report = TerminalReport::new(tone, verdict);
+
+    let mut add = |tone, label, text| {
+        report
+            .problems
+            .push(Diagnostic::new(tone, label, spell(text)));
+    };
+    for gap in &gaps.open {
+        add(Tone::Bad, "error", gaps.view(config, gap).description);
+    }
+    for gap in gaps.all().skip(gaps.open.len()) {
+        add(Tone::Warning, "warning", gaps.view(config, gap).description);
+    }
+    for gap in expected {
+        let text = format!("{}.", gap.finding());
+        if gap.is_routine() {
+            add(Tone::Neutral, "note", text);
+        } else {
+            add(Tone::Bad, "error", text);
+        }
     }
 
-    if !gaps.open.is_empty() || expected.iter().any(|gap| !gap.is_routine()) {
-        return Ok(Exit::Failed);
-    }
-    print_line(&"No gap is open.");
-    Ok(Exit::Clean)
+    report.details = describe_closed(gaps).map(Detail::Essential).collect();
+    report
 }
 
 async fn close(

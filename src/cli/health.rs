@@ -5,7 +5,7 @@ use url::Url;
 
 use super::config_args::ConfigArgs;
 use super::http_client::http_get;
-use super::{Exit, print_error, print_line};
+use super::{Exit, print_error, print_verbatim};
 use crate::config::Environment;
 use crate::model::{HostPort, split_scheme};
 
@@ -30,7 +30,7 @@ impl HealthArgs {
         let url = with_default_path(&url);
         match http_get(&url, &environment) {
             Ok((status, body)) => {
-                print_line(&body);
+                print_verbatim(&body);
                 match (200..300).contains(&status) {
                     true => Exit::Clean,
                     false => Exit::Failed,

@@ -8,7 +8,7 @@ use clap::{Args, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 
-use super::{Exit, print_error, print_line};
+use super::{Exit, print_error, print_verbatim};
 
 const INSTALL_HELP: &str = "\
 man searches the share/man directory beside each bin directory in PATH. After cargo install, run:
@@ -33,7 +33,7 @@ impl ManArgs {
                 format!("--dir {dir}: expected a directory that you can write to")
             }),
             None => render_page(&cli)
-                .map(|page| print_line(&page.trim_end()))
+                .map(|page| print_verbatim(&page.trim_end()))
                 .context("could not generate the man page"),
         };
         match result {

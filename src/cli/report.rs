@@ -1,4 +1,6 @@
 //! `outboxd report`: collects diagnostics for a support request.
+//!
+//! The report is meant to be pasted, so it has the same form on a terminal as in a file.
 
 use std::path::PathBuf;
 
@@ -7,7 +9,7 @@ use clap::Args;
 use super::config_args::ConfigArgs;
 use super::http_client::http_get;
 use super::verdict::InstanceArgs;
-use super::{Exit, Terminal, block_on, check, explain, print_error, print_line, version};
+use super::{Exit, Terminal, block_on, check, explain, print_error, print_verbatim, version};
 use crate::config::Connector;
 use crate::driver;
 
@@ -25,7 +27,7 @@ pub(super) struct ReportArgs {
 
 impl ReportArgs {
     pub(super) fn execute(self) -> Exit {
-        print_line(&format_args!(
+        print_verbatim(&format_args!(
             "outboxd {} on {} {}\n",
             version(),
             std::env::consts::OS,
@@ -44,9 +46,9 @@ impl ReportArgs {
     }
 
     fn print_connector(&self, connector: PathBuf) -> Exit {
-        print_line(&format_args!("# Configuration {}\n", connector.display()));
+        print_verbatim(&format_args!("# Configuration {}\n", connector.display()));
         match self.sources.explain(Some(connector.clone())) {
-            Ok(explanation) => print_line(&explain::format_explanation(&explanation)),
+            Ok(explanation) => print_verbatim(&explain::format_explanation(&explanation)),
             Err(errors) => return print_error(&errors, Exit::Usage),
         }
         let config = match self.sources.load(Some(connector)) {
@@ -60,23 +62,27 @@ impl ReportArgs {
     }
 
     async fn print_diagnostics(&self, config: &Connector) {
-        print_line(&"# Check results\n");
+        print_verbatim(&"# Check results\n");
         let findings = Box::pin(driver::check_connector(config, &Terminal)).await;
         findings
             .iter()
-            .for_each(|finding| print_line(&check::format_finding(finding)));
+            .for_each(|finding| print_verbatim(&check::format_finding(finding)));
         let driver = driver::select(config);
-        print_line(&format_args!("# {}\n", driver.wording().status_heading));
+        print_verbatim(&format_args!("# {}\n", driver.wording().status_heading));
         match driver.status(false, &Terminal).await {
-            Ok(summary) => print_line(&summary.text),
-            Err(error) => print_line(&format_args!("unknown: {}\n", error.message())),
+            Ok(summary) => print_verbatim(&summary.text),
+            Err(error) => print_verbatim(&format_args!("unknown: {}\n", error.message())),
         }
-        print_line(&"# Running process\n");
+        print_verbatim(&"# Running process\n");
         match self.instance.address(config) {
-            None => print_line(&"skipped: no HTTP address is configured; specify one with --http"),
+            None => {
+                print_verbatim(&"skipped: no HTTP address is configured; specify one with --http")
+            }
             Some(http_address) => match fetch_report(&http_address, &self.sources) {
-                Ok(report) => print_line(&report),
-                Err(error) => print_line(&format_args!("unavailable at {http_address}: {error}")),
+                Ok(report) => print_verbatim(&report),
+                Err(error) => {
+                    print_verbatim(&format_args!("unavailable at {http_address}: {error}"))
+                }
             },
         }
     }

@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use url::Url;
 
 use super::config_args::ConfigArgs;
 use super::runbook_variables::runbook_variables;
+use super::terminal::{Screen, render_markdown};
 use super::{Exit, print_data, print_error};
 use crate::ops::{Runbook as Page, RunbookVariables};
 
@@ -46,7 +48,58 @@ impl RunbookArgs {
                 RunbookVariables::new()
             }
         };
-        print_data(&page.text(&variables).trim_end());
+
+        let text = page.text(&variables);
+        match Screen::stdout() {
+            Some(screen) => {
+                let describe = |link: &str| describe_link(page, link);
+                Screen::print(&render_markdown(screen, &text, &describe));
+            }
+            None => print_data(&text.trim_end()),
+        }
         Exit::Clean
+    }
+}
+
+/// Returns the command that prints the target of a link in `page`, or else its path in the manual.
+fn describe_link(page: Page, link: &str) -> String {
+    let target = Url::parse("file:///docs/runbooks/")
+        .and_then(|directory| directory.join(&page.link()))
+        .and_then(|base| base.join(link));
+    let path = target.as_ref().ok().map(Url::as_str);
+    let Some(path) = path.and_then(|path| path.strip_prefix("file:///")) else {
+        return link.to_owned();
+    };
+
+    let name = match path.strip_prefix("docs/runbooks/") {
+        Some(file) => file.replacen(".md", "", 1),
+        None => path.replacen("docs/start/from-debezium.md", "debezium", 1),
+    };
+    if Page::find(Some(&name)).is_some() {
+        format!("`outboxd runbook {name}`")
+    } else {
+        path.to_owned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn link_becomes_a_command_or_a_path() {
+        let page = Page::find(Some("publish-again")).unwrap();
+        for (link, expected) in [
+            ("restart.md", "`outboxd runbook restart`"),
+            (
+                "#republish-events",
+                "`outboxd runbook gap#republish-events`",
+            ),
+            ("../start/from-debezium.md", "`outboxd runbook debezium`"),
+            ("../concepts/gaps.md#dumps", "docs/concepts/gaps.md#dumps"),
+            ("https://example.com/a", "https://example.com/a"),
+        ] {
+            assert_eq!(describe_link(page, link), expected);
+        }
     }
 }

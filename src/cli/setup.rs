@@ -1,12 +1,16 @@
 //! `outboxd setup`: prints or runs the SQL that prepares the database.
 
+mod script;
+
 use std::path::PathBuf;
 
 use clap::Args;
 
 use super::config_args::ConfigArgs;
+use super::terminal::Screen;
 use super::{Exit, Terminal, print_error, run_command};
 use crate::driver::{self, SetupRequest};
+use script::Script;
 
 /// `outboxd setup`
 #[derive(Debug, Args)]
@@ -51,8 +55,19 @@ impl SetupArgs {
             resumes: self.resume,
         };
         run_command(async {
-            driver::set_up(&config, &request, &Terminal).await?;
-            Ok(Exit::Clean)
+            if request.should_apply || Screen::stdout().is_none() {
+                driver::set_up(&config, &request, &Terminal).await?;
+                return Ok(Exit::Clean);
+            }
+
+            let script = Script::default();
+            let result = Box::pin(driver::set_up(&config, &request, &script)).await;
+            if result.is_ok() {
+                script.print_with_summary(config.source().kind().database());
+            } else {
+                script.print();
+            }
+            result.map(|()| Exit::Clean)
         })
     }
 }

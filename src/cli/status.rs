@@ -1,5 +1,6 @@
 //! `outboxd status`: shows the delivery status of any source.
 
+mod overview;
 mod progress;
 
 use std::path::PathBuf;
@@ -8,11 +9,13 @@ use clap::Args;
 use serde_json::json;
 
 use super::config_args::ConfigArgs;
-use super::verdict::{InstanceArgs, describe};
-use super::{Exit, Terminal, print_data, print_line, run_command};
+use super::terminal::{Detail, Diagnostic, Screen, TerminalReport, Tone};
+use super::verdict::{CommandVerdict, InstanceArgs, describe};
+use super::{Exit, Terminal, print_data, print_line, print_verbatim, run_command};
 use crate::config::Connector;
 use crate::driver::{self, CommandError, Output as _};
-use crate::model::Cause;
+use crate::model::{Cause, Fix};
+use crate::spelling::spell;
 use progress::Progress;
 
 /// `outboxd status`
@@ -83,6 +86,13 @@ impl StatusArgs {
         }
 
         let upgrade = summary.upgrade.filter(|_| self.for_upgrade);
+        let is_healthy = summary.is_healthy
+            && unread_events.is_none()
+            && verdict.blockers.is_empty()
+            && verdict.exit() == Exit::Clean;
+        // Any other problem has its own fix, which must come first.
+        let unread_events = unread_events.filter(|_| summary.is_healthy && upgrade.is_none());
+
         if self.json {
             if let Some(fields) = summary.json.as_object_mut() {
                 fields.insert("connector".to_owned(), json!(config.name));
@@ -90,16 +100,28 @@ impl StatusArgs {
                 fields.insert("progress".to_owned(), progress.to_json());
                 fields.insert("verdict".to_owned(), verdict.to_json());
             }
-            print_line(&format_args!("{:#}", summary.json));
+            print_verbatim(&format_args!("{:#}", summary.json));
+        } else if let Some(screen) = Screen::stdout() {
+            let mut report = report_progress(&verdict, &progress, is_healthy);
+            overview::add_source(
+                &mut report,
+                &summary.text,
+                &summary.json,
+                summary.is_healthy,
+            );
+            let unread_events = unread_events.map(|text| Diagnostic::new(Tone::Bad, "error", text));
+            report.problems.extend(unread_events);
+            if !is_healthy && upgrade.is_none() {
+                add_missing_fix(&mut report);
+            }
+
+            report.print(screen);
+            upgrade.iter().for_each(|upgrade| print_line(&upgrade.text));
         } else {
             print_line(&format_args!("verdict         {}", verdict.headline()));
             print_line(&format_args!("{}\n", progress.to_text()));
             print_line(&summary.text);
-            // Any other problem has its own fix, which must come first.
-            if let Some(text) = unread_events
-                .as_ref()
-                .filter(|_| summary.is_healthy && upgrade.is_none())
-            {
+            if let Some(text) = unread_events {
                 print_line(&format_args!("\n{text}"));
             }
             for paragraph in verdict.paragraphs() {
@@ -108,13 +130,47 @@ impl StatusArgs {
             upgrade.iter().for_each(|upgrade| print_line(&upgrade.text));
         }
 
-        let is_healthy = summary.is_healthy
-            && unread_events.is_none()
-            && verdict.blockers.is_empty()
-            && verdict.exit() == Exit::Clean;
         match upgrade.map_or(is_healthy, |upgrade| upgrade.is_safe) {
             true => Ok(Exit::Clean),
             false => Ok(Exit::Failed),
         }
+    }
+}
+
+/// Starts the report for a terminal with what the running instance says.
+fn report_progress(
+    verdict: &CommandVerdict,
+    progress: &Progress,
+    is_healthy: bool,
+) -> TerminalReport {
+    let tone = if is_healthy {
+        verdict.tone()
+    } else {
+        Tone::Bad
+    };
+    let mut report = TerminalReport::new(tone, verdict.headline());
+    report.problems.extend(verdict.diagnostics());
+
+    for line in progress.to_text().lines() {
+        // Only the instance knows these, and the verdict already says that it does not respond.
+        let is_repetition = line.ends_with("  unknown") && !line.starts_with("delay");
+        report.details.push(if is_repetition {
+            Detail::Optional(line.to_owned())
+        } else {
+            Detail::Essential(line.to_owned())
+        });
+    }
+    report
+}
+
+/// Names the next step after a failure that nothing explains, such as a slot that was never created.
+fn add_missing_fix(report: &mut TerminalReport) {
+    if report.problems.is_empty() {
+        let action = "run `outboxd check FILE` for the reason. A connector that has never run starts with `outboxd run FILE`.";
+        let text = "Events are not known to be delivered in time.".to_owned();
+        report.problems.push(Diagnostic {
+            fix: Some(Fix::Do(spell(action.to_owned()))),
+            ..Diagnostic::new(Tone::Bad, "error", text)
+        });
     }
 }

@@ -15,11 +15,12 @@ use serde_json::{Value, json};
 
 use super::config_args::ConfigArgs;
 use super::http_client::http_get;
+use super::terminal::{Diagnostic, Tone};
 use super::{Exit, connector_info};
 use crate::clock;
 use crate::config::{Connector, Environment};
 use crate::model::{
-    BacklogTrend, Blocker, Cause, Problem, ProblemSeverity, SlotName, format_age, shell_word,
+    BacklogTrend, Blocker, Cause, Fix, Problem, ProblemSeverity, SlotName, format_age, shell_word,
 };
 use crate::ops::{BlockerView, ConnectorInfo, ProblemView, Runbook};
 use crate::spelling::spell;
@@ -223,6 +224,33 @@ impl CommandVerdict {
         self.blockers.iter().map(describe_blocker).chain(others)
     }
 
+    /// Returns the same as [`Self::paragraphs`], for a terminal.
+    pub(super) fn diagnostics(&self) -> impl Iterator<Item = Diagnostic> {
+        let blockers = self.blockers.iter().map(|blocker| {
+            let reason = blocker.event.reason.replace('\n', "\n  -> ");
+            let text = format!("{}: {reason}", name_blocker(blocker));
+            Diagnostic {
+                fix: Some(Fix::Do(format!(
+                    "to give the event up: {}",
+                    blocker.command
+                ))),
+                ..Diagnostic::new(Tone::Bad, "blocker", text)
+            }
+        });
+        let others = self.reported().filter(|problem| !problem.has_blocker);
+        blockers.chain(others.map(to_diagnostic))
+    }
+
+    /// Returns the tone of [`Self::headline`].
+    pub(super) fn tone(&self) -> Tone {
+        match self.most_urgent().map(|problem| problem.severity) {
+            Some(ProblemSeverity::Page) => Tone::Bad,
+            Some(ProblemSeverity::Warn) => Tone::Warning,
+            None if !self.is_unknown() => Tone::Good,
+            _ => Tone::Neutral,
+        }
+    }
+
     pub(super) const fn is_unknown(&self) -> bool {
         self.doubt.is_some()
     }
@@ -303,15 +331,38 @@ pub(super) fn describe(problem: &ProblemView) -> String {
     format!("The running instance has reported {cause} for {age}: {detail}")
 }
 
+fn to_diagnostic(problem: &ProblemView) -> Diagnostic {
+    let (tone, label) = match problem.severity {
+        ProblemSeverity::Page => (Tone::Bad, "error"),
+        _ => (Tone::Warning, "warning"),
+    };
+    let names_runbook = problem.detail.contains("`outboxd runbook");
+    let fix = format!("see `outboxd runbook {}`", problem.runbook);
+    Diagnostic {
+        fix: (!names_runbook).then_some(Fix::Do(fix)),
+        ..Diagnostic::new(tone, label, spell(describe(problem)))
+    }
+}
+
 /// Describes a blocker: the fact, and then each choice on its own line.
 fn describe_blocker(blocker: &BlockerView) -> String {
+    format!(
+        "blocker         {}\n    {}\n    -> to give the event up: {}",
+        name_blocker(blocker),
+        blocker.event.reason.replace('\n', "\n    -> "),
+        blocker.command
+    )
+}
+
+/// Names a blocker's event and cause, and says how long it has blocked.
+fn name_blocker(blocker: &BlockerView) -> String {
     let Blocker {
         id,
         table,
         destination,
-        reason,
+        ..
     } = &blocker.event;
-    let mut text = format!("blocker         event {id} in {table}");
+    let mut text = format!("event {id} in {table}");
     if let Some(destination) = destination {
         text += &format!(", for {destination:?}");
     }
@@ -321,10 +372,5 @@ fn describe_blocker(blocker: &BlockerView) -> String {
         let age = clock::unix_time().saturating_sub(Duration::from_secs(since));
         text += &format!(" for {}", format_age(age));
     }
-
-    let reason = reason.replace('\n', "\n    -> ");
-    format!(
-        "{text}\n    {reason}\n    -> to give the event up: {}",
-        blocker.command
-    )
+    text
 }

@@ -49,7 +49,7 @@ pub fn init(format: LogFormat, level: &str, json: Option<bool>) -> Result<(), St
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
-        .with_ansi(is_text && std::io::stderr().is_terminal());
+        .with_ansi(is_text && console::Term::stderr().features().colors_supported());
     if is_text {
         let builder = builder
             .with_target(false)

@@ -22,3 +22,4 @@ mod report;
 mod setup;
 pub(crate) mod skip;
 mod status;
+mod terminal;

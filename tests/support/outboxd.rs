@@ -313,6 +313,33 @@ impl Setup {
         output
     }
 
+    /// Runs a command on a pseudo-terminal of 24 rows. Both its streams become `stdout`.
+    pub fn run_on_terminal(
+        &self,
+        columns: usize,
+        command: &str,
+        arguments: &[&str],
+    ) -> CommandOutput {
+        let spawn =
+            "import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))";
+        let resize = format!("stty rows 24 cols {columns} && exec \"$0\" \"$@\"");
+        let outboxd = self.build_command(&[command]);
+        let output = Command::new("python3")
+            .args(["-c", spawn, "sh", "-c", &resize])
+            .arg(outboxd.get_program())
+            .args(outboxd.get_args())
+            .args(arguments)
+            .env("TERM", "xterm")
+            .env_remove("NO_COLOR")
+            .envs(self.environment.iter().cloned())
+            .stdin(Stdio::null())
+            .output();
+
+        let mut output = CommandOutput::from_output(output.expect("start python3"));
+        output.stdout = output.stdout.replace("\r\n", "\n");
+        output
+    }
+
     /// Runs `outboxd run`, which must exit on its own. Returns the exit code and standard error.
     pub fn run_until_exit(&self) -> (i32, String) {
         let mut command = self.build_command(&["run"]);

@@ -2,6 +2,7 @@
 
 use super::lines;
 use crate::cli::events::records::escape_line;
+use crate::cli::terminal::{Screen, Tone};
 use crate::cli::{Exit, print_line};
 use crate::config::Connector;
 use crate::model::{Partitioner, list_names, quantity};
@@ -203,9 +204,25 @@ fn describe_doubt(table: &TableHistory, history: &WorkerHistory) -> Option<Strin
     Some(reason + " Compare outboxd's messages with the worker's code.")
 }
 
+/// Returns the verdict in one line. Its reasons refer to the evidence, so they must follow that.
+pub(super) fn summarize(verdict: &WorkerVerdict) -> String {
+    if !verdict.blockers.is_empty() {
+        Tone::Bad.verdict("Taking over is NOT safe; the reasons are at the end")
+    } else if !verdict.doubts.is_empty() {
+        Tone::Warning.verdict("Cannot tell whether taking over is safe; the reasons are at the end")
+    } else {
+        Tone::Good.verdict("Taking over is safe")
+    }
+}
+
 /// Prints what the verdict rests on, the verdict itself and, unless it is unsafe, the steps.
 pub(super) fn print(config: &Connector, verdict: &WorkerVerdict) -> Exit {
-    print_list("Compared:", &verdict.compared);
+    if Screen::stdout().is_none_or(|screen| screen.is_verbose) {
+        print_list("Compared:", &verdict.compared);
+    } else if !verdict.compared.is_empty() {
+        let count = quantity(verdict.compared.len(), "comparison was", "comparisons were");
+        print_line(&format_args!("{count} made (--verbose lists them).\n"));
+    }
     print_list("Not compared:", &verdict.not_compared);
 
     let is_safe = verdict.blockers.is_empty() && verdict.doubts.is_empty();

@@ -2,6 +2,7 @@
 
 use super::{lines, verdict};
 use crate::cli::events::records::{RecordFormatter, escape_line};
+use crate::cli::terminal::Screen;
 use crate::cli::{Exit, print_data, print_line};
 use crate::config::Connector;
 use crate::model::{MAX_LISTED_NAMES, quantity};
@@ -18,6 +19,11 @@ pub(super) async fn report(
     history: &WorkerHistory,
     mut verdict: WorkerVerdict,
 ) -> Exit {
+    verdict::add_messages(config, history, &mut verdict);
+    if Screen::stdout().is_some() {
+        print_line(&format_args!("{}\n", verdict::summarize(&verdict)));
+    }
+
     for problem in &history.unread {
         print_line(&format_args!("{problem}\n"));
     }
@@ -31,7 +37,6 @@ pub(super) async fn report(
     }
     print_messages(config, history).await;
 
-    verdict::add_messages(config, history, &mut verdict);
     verdict::print(config, &verdict)
 }
 

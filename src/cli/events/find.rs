@@ -1,5 +1,6 @@
 //! `outboxd find`: shows the state of events and, if the broker can be read, their offsets.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -8,6 +9,7 @@ use serde_json::{Value, json};
 use super::records::escape_line;
 use super::timestamp::timestamp_parser;
 use crate::cli::config_args::ConfigArgs;
+use crate::cli::terminal::{Detail, Screen, TerminalReport, Tone, render_item};
 use crate::cli::verdict::{CommandVerdict, InstanceArgs};
 use crate::cli::{Exit, print_data, print_error, print_line, try_block_on};
 use crate::config::Connector;
@@ -129,21 +131,65 @@ impl FindArgs {
             return shown.for_each(|event| print_data(&to_json(&config.name, event)));
         }
 
+        let screen = Screen::stdout();
+        if let Some(screen) = screen {
+            report_states(events, verdict).print(screen);
+            print_line(&"");
+        }
+
         if omitted_count > 0 {
             print_line(&format_args!(
                 "{} omitted; use -n to show more.\n",
                 quantity(omitted_count, "earlier event", "earlier events")
             ));
         }
-        shown.for_each(|event| print_data(&format_event(event, values)));
+        for event in shown {
+            print_data(&format_event(event, values));
+            match (event.state.describe().map(spell), screen) {
+                (Some(clause), Some(screen)) => Screen::print(&render_item(screen, 3, &clause)),
+                (Some(clause), None) => print_data(&format_args!("   {clause}")),
+                (None, _) => {}
+            }
+            print_data(&"");
+        }
 
-        if events.iter().any(|event| event.state.is_pending()) {
+        if screen.is_none() && events.iter().any(|event| event.state.is_pending()) {
             print_line(&verdict.headline());
             verdict
                 .paragraphs()
                 .for_each(|paragraph| print_data(&paragraph));
         }
     }
+}
+
+/// Builds the opening for a terminal: the number of events in each state, and what they wait for.
+fn report_states(events: &[LocatedEvent], verdict: &CommandVerdict) -> TerminalReport {
+    let mut counts = BTreeMap::new();
+    for event in events {
+        *counts.entry(event.state.name()).or_insert(0_usize) += 1;
+    }
+    let states = Vec::from_iter(
+        counts
+            .iter()
+            .map(|(state, count)| format!("{count} {state}")),
+    );
+
+    let is_delivered = |event: &LocatedEvent| matches!(event.state, EventState::Delivered(_));
+    let tone = if exit_for(events, verdict) == Exit::Failed {
+        Tone::Bad
+    } else if events.iter().all(is_delivered) {
+        Tone::Good
+    } else {
+        Tone::Neutral
+    };
+    let found = quantity(events.len(), "event", "events");
+    let mut report = TerminalReport::new(tone, format!("Found {found}: {}", states.join(", ")));
+
+    if events.iter().any(|event| event.state.is_pending()) {
+        report.problems.extend(verdict.diagnostics());
+        report.details.push(Detail::Essential(verdict.headline()));
+    }
+    report
 }
 
 /// Fails if an event will not be delivered, or may not have been, or waits for a connector that pages.
@@ -183,7 +229,8 @@ fn to_json(connector: &str, LocatedEvent { event, state }: &LocatedEvent) -> Val
     })
 }
 
-fn format_event(LocatedEvent { event, state }: &LocatedEvent, values: &AvroValues) -> String {
+/// Formats an event's row and records, without its state.
+fn format_event(LocatedEvent { event, .. }: &LocatedEvent, values: &AvroValues) -> String {
     let row = match &event.row {
         Some(WrittenRow {
             table,
@@ -214,11 +261,5 @@ fn format_event(LocatedEvent { event, state }: &LocatedEvent, values: &AvroValue
             lines.extend((text.as_deref()).map(|it| format!("      {name} {}", escape_line(it))));
         }
     }
-    lines.extend(
-        state
-            .describe()
-            .map(|clause| format!("   {}", spell(clause))),
-    );
-    lines.push(String::new());
     lines.join("\n")
 }

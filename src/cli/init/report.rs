@@ -6,7 +6,8 @@ use std::path::Path;
 use super::InitArgs;
 use super::destination::Destination;
 use super::draft::{ConfigDraft, wrap};
-use crate::cli::{Exit, Terminal, check, print_error, print_line};
+use crate::cli::terminal::{Screen, render_item};
+use crate::cli::{Exit, Terminal, check, print_error, print_line, print_verbatim};
 use crate::config::Connector;
 use crate::driver::{self, Output};
 use crate::infer::setting::Setting;
@@ -30,7 +31,7 @@ impl Output for TablesOnly {
         let lines = step.lines().filter(|line| !line.starts_with("--"));
         let sql = Vec::from_iter(lines).join("\n");
         if sql.contains("CREATE TABLE") {
-            print_line(&sql.trim());
+            print_verbatim(&sql.trim());
         }
     }
 
@@ -121,7 +122,17 @@ impl Report<'_> {
             let choices = choices
                 .iter()
                 .map(|choice| format!("possible value: {choice}"));
-            let details: Vec<_> = wrap(comment).into_iter().chain(choices).collect();
+            let comment = match Screen::stderr() {
+                Some(screen) => {
+                    let plain = Screen {
+                        has_colour: false,
+                        ..screen
+                    };
+                    vec![render_item(plain, 4, comment).trim_start().to_owned()]
+                }
+                None => wrap(comment),
+            };
+            let details: Vec<_> = comment.into_iter().chain(choices).collect();
             let message = format!(
                 "{}:{line}: {key} could not be inferred; set this line.\n    {}\n",
                 self.file.display(),
@@ -156,9 +167,21 @@ impl Report<'_> {
 
     fn print_problems(&self, findings: &[Finding], steps: &[String]) -> Exit {
         let (problems, exit) = judge(findings);
-        for finding in problems {
-            print_line(&check::format_finding(finding));
+        if let Some(screen) = Screen::stdout() {
+            let mut report = check::report_findings("The connector", findings);
+            if exit == Exit::Clean && !steps.is_empty() {
+                report.verdict += " after the steps below";
+            }
+            // A second `init` would refuse to overwrite the file.
+            report.verbose_hint = format!("`{}`", self.command("check", " --verbose"));
+            report.print(screen);
+            print_line(&"");
+        } else {
+            for finding in problems {
+                print_line(&check::format_finding(finding));
+            }
         }
+
         let check = (exit == Exit::Preflight)
             .then(|| self.command("check", "     # once the errors above are fixed"));
         self.print_next_steps(check.iter().chain(steps));

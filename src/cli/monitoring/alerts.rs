@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::cli::{Exit, print_error, print_line};
+use crate::cli::{Exit, print_error, print_verbatim};
 
 /// The rule template, with `<<NAME>>` placeholders for the job name, labels and limits.
 const RULES_TEMPLATE: &str = include_str!("alerts.yml");
@@ -144,7 +144,7 @@ impl AlertsArgs {
     pub(in crate::cli) fn execute(self) -> Exit {
         match self.render_rules() {
             Ok(rules) => {
-                print_line(&rules.trim_end());
+                print_verbatim(&rules.trim_end());
                 Exit::Clean
             }
             Err(reason) => print_error(&reason, Exit::Usage),

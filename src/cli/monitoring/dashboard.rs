@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::cli::{Exit, print_error, print_line};
+use crate::cli::{Exit, print_error, print_verbatim};
 
 /// `outboxd dashboard`
 #[derive(Debug, Args)]
@@ -159,7 +159,7 @@ impl DashboardArgs {
             .map(|json| serde_json::to_string_pretty(&json))
         {
             Ok(Ok(text)) => {
-                print_line(&text);
+                print_verbatim(&text);
                 Exit::Clean
             }
             Ok(Err(error)) => print_error(&error, Exit::Failed),

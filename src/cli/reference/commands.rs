@@ -25,7 +25,7 @@ pub(super) fn render() -> String {
     page += &format_table(["Group", "Commands"], index);
 
     let shared = find_shared_options(&cli);
-    page += "\n## Shared options\n\nEvery command takes `--log-format`. The section of each command \
+    page += "\n## Shared options\n\nEvery command takes `--log-format` and `--verbose`. The section of each command \
              says which of the others it takes.\n";
     let global = cli.get_arguments().filter(|it| it.is_global_set());
     let rows = global.map(describe).chain(shared.iter().cloned());

@@ -8,6 +8,8 @@ use serde_json::{Value, json};
 
 use crate::cli::events::replay::format_event_count;
 use crate::cli::print_line;
+use crate::cli::terminal::{Screen, Tone};
+use crate::model::quantity;
 use crate::relay::{Audit, Counts, MissingEvent};
 
 /// The number of topics that are named in the report.
@@ -217,7 +219,32 @@ pub(super) fn format_counts(audit: &Audit, is_all: bool) -> String {
             format!("Only inserts are compared. An audit cannot verify or recover {operations}."),
         );
     }
+    if Screen::stdout().is_some() {
+        lines.insert(0, format!("{}\n", summarize(&audit.counts)));
+    }
     lines.join("\n")
+}
+
+/// Returns the verdict for a terminal. It speaks only of rows, because a gap can hide other events.
+fn summarize(counts: &Counts) -> String {
+    let problems = [
+        (counts.missing, "missing"),
+        (counts.dead, "dead"),
+        (counts.unknown_rows(), "of unknown delivery"),
+    ];
+    let problems = problems.into_iter().filter(|(count, _)| *count > 0);
+    let problems =
+        Vec::from_iter(problems.map(|(count, state)| {
+            format!("{} {state}", quantity(count, "event is", "events are"))
+        }));
+
+    if !problems.is_empty() {
+        Tone::Bad.verdict(&problems.join(", "))
+    } else if counts.is_empty() {
+        Tone::Neutral.verdict("No row was audited")
+    } else {
+        Tone::Good.verdict("No audited row is missing")
+    }
 }
 
 fn format_missing_event(event: &MissingEvent) -> String {
