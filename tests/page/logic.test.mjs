@@ -51,6 +51,8 @@ test("the summary counts every connector that needs attention", () => {
   const deadRows = { ok: true, state: "streaming", tone: "wait" };
   const failed = { ok: false, state: "failed", tone: "bad" };
   for (const [connectors, expected] of [
+    [[delivering], "✓ "],
+    [[{ ...failed, headline: "failed" }], "✗ failed"],
     [[delivering, standby], "✓ 2 connectors"],
     [[delivering, deadRows], "! 2 connectors, 1 in need of attention"],
     [[standby, deadRows, failed], "✗ 1 of 3 connectors not delivering, 1 more in need of attention"],
@@ -91,7 +93,7 @@ test("the backlog has its source's unit, and is unknown if it is out of date", (
   const table = (pending_rows, seen_seconds_ago) => ({ pending_rows, seen_seconds_ago });
   for (const [source, expected] of [
     [{}, "–"],
-    [{ slot: { confirmed_lag_bytes: 2048 } }, "2 KiB of WAL"],
+    [{ slot: { confirmed_lag_bytes: 2048 } }, "2 KiB of server WAL"],
     [{ slot: { confirmed_lag_bytes: 0, is_old: true } }, "–"],
     [{ binlog: { lag_seconds: 60 } }, "1 min"],
     [{ capture: { lag_seconds: 0 } }, "none"],

@@ -48,7 +48,10 @@ const render = () => {
   else if (overview && !cards.length) cards.push(make("section", "", make("p", "", "No connector is registered.")));
   patch(container, cards);
   // Screen readers announce every change of this element.
-  patch(byId("summary", HTMLElement), [new Text(outage ?? summaryLine(connectors))]);
+  const summary = byId("summary", HTMLElement);
+  patch(summary, [new Text(outage ?? summaryLine(connectors))]);
+  const [only] = connectors.length === 1 && !outage ? connectors.filter(needsAttention) : [];
+  summary.className = only ? `state ${only.tone}` : "soft";
   document.title = `${problem ? "✗" : symbol(connectors)} outboxd`;
   if (!overview) return;
   byId("process", HTMLElement).textContent = `version ${overview.version}, up for ${duration(overview.up_seconds)} ·`;

@@ -33,9 +33,12 @@ export const sortByUrgency = (connectors) =>
 export const symbol = (connectors) =>
   connectors.some((c) => c.tone === "bad") ? "✗" : connectors.some(needsAttention) ? "!" : "✓";
 
-/** @type {(connectors: Connector[]) => string} */
+/**
+ * Returns the text for the page's header. On a phone, a blocker can push the only badge off the first screen.
+ * @type {(connectors: Connector[]) => string}
+ */
 export const summaryLine = (connectors) => {
-  if (connectors.length < 2) return "";
+  if (connectors.length < 2) return connectors.find(needsAttention)?.headline ?? "";
   const stopped = connectors.filter(isStopped);
   const others = connectors.filter((c) => needsAttention(c) && !stopped.includes(c)).length;
   const total = `${connectors.length} connectors`;
@@ -48,7 +51,7 @@ export const summaryLine = (connectors) => {
  * @type {(connector: Connector) => string}
  */
 export const backlog = ({ tables, slot, binlog, capture }) => {
-  if (slot) return slot.is_old || slot.confirmed_lag_bytes == null ? UNKNOWN : `${bytes(slot.confirmed_lag_bytes)} of WAL`;
+  if (slot) return slot.is_old || slot.confirmed_lag_bytes == null ? UNKNOWN : `${bytes(slot.confirmed_lag_bytes)} of server WAL`;
 
   const log = binlog ?? capture;
   if (log) return log.lag_seconds ? duration(log.lag_seconds) : "none";
