@@ -51,8 +51,8 @@ pub use crate::compat::relay::{
 pub use crate::compat::reports::{Adoption, ChangeTableStatus, ChangesAdoption};
 pub use crate::source::postgres::lock_wait::{inspect_server, with_blocker_reports};
 pub(crate) use crate::translate::avro::readable_text;
-pub(crate) use audit::AvroValues;
 pub use audit::{Absence, Audit, Counts, MissingEvent, Place, Whereabouts, WrittenRow};
+pub(crate) use audit::{AuditProgress, AvroValues};
 pub(crate) use audit::{EventSearch, EventState, LocatedEvent, LogHistory};
 pub use change_tables::ChangeOffset;
 pub(crate) use changes::{ChangeSkipError, ChangeSkipRequest, skip_changes};

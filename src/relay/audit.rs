@@ -9,7 +9,7 @@
 //! - `verdict` and `compaction` judge the rows that have no record.
 //! - `decisions` finds the events that an operator has given up, and `state` names an event's state.
 //! - `plausibility` checks that the settings fit the topics at all.
-//! - `limits` bounds the audits that run beside delivery.
+//! - `limits` bounds the audits that run beside delivery, and `progress` counts the reads of the others.
 //! - `find` and `trace` locate individual events, and `latest` the most recent ones.
 
 mod compaction;
@@ -22,6 +22,7 @@ mod ledger;
 mod limits;
 mod pending;
 mod plausibility;
+mod progress;
 pub(super) mod proof;
 mod rows;
 mod search;
@@ -41,6 +42,7 @@ pub(super) use decisions::exclude_skipped;
 pub use find::{Absence, Whereabouts, WrittenRow};
 pub(crate) use find::{EventSearch, LocatedEvent};
 pub(super) use limits::{AuditLimits, Omission};
+pub(crate) use progress::AuditProgress;
 pub(super) use rows::id_column;
 pub(crate) use state::EventState;
 pub(crate) use trace::AvroValues;

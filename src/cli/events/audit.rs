@@ -1,5 +1,6 @@
 //! `outboxd audit`: compares outbox tables with topics and reports missing events.
 
+pub(super) mod progress;
 mod report;
 
 use std::fmt::Display;
@@ -14,6 +15,7 @@ use crate::cli::{Exit, print_command_error, print_data, print_error, print_line,
 use crate::config::Connector;
 use crate::driver;
 use crate::relay::{Audit, AuditAttempt, Gap, Selection, StoredGaps, recovery_command};
+use progress::with_progress;
 use report::{MissingList, format_counts, to_json};
 
 /// `outboxd audit`
@@ -85,8 +87,8 @@ impl AuditArgs {
             &selection,
             history,
             &mut on_missing,
-        ))
-        .await?;
+        ));
+        let audit = with_progress(audit).await?;
         if audit.counts.is_empty() {
             missing.finish()?;
             let message = "no outbox row matches, so nothing is proven. Check table.include.list and the filters; \
@@ -95,7 +97,10 @@ impl AuditArgs {
         }
 
         let would_send = self.send && audit.counts.missing > audit.counts.unsendable;
-        if would_send && !is_loss_expected && !Box::pin(audit.has_any_match(&events)).await? {
+        if would_send
+            && !is_loss_expected
+            && !with_progress(Box::pin(audit.has_any_match(&events))).await?
+        {
             self.print_result(config, &audit, missing, None)?;
             let message = "nothing was sent, because no row has a record, and no gap explains that\n\
                            If the events went elsewhere, correct the topic or the brokers in the file.\n\
@@ -181,7 +186,9 @@ impl AuditArgs {
             print_line(&format_args!("Gap {id}: {}.\n", gap.describe()));
         }
 
-        let result = match stored.audit(&gap, &mut |event| missing.push(event)).await? {
+        let mut on_missing = |event| missing.push(event);
+        let attempt = with_progress(Box::pin(stored.audit(&gap, &mut on_missing))).await?;
+        let result = match attempt {
             AuditAttempt::Done(result) => *result,
             AuditAttempt::Waiting(reason) => {
                 let message = format!("gap {id} cannot be audited yet: {reason}");
@@ -218,8 +225,8 @@ impl AuditArgs {
         let gaps = stored.list().await?;
         let mut exit = Exit::Clean;
         for gap in &gaps.open {
-            let progress = stored.audit(gap, &mut drop).await?;
-            let is_proven = matches!(progress, AuditAttempt::Done(result) if result.is_complete());
+            let attempt = with_progress(Box::pin(stored.audit(gap, &mut drop))).await?;
+            let is_proven = matches!(attempt, AuditAttempt::Done(result) if result.is_complete());
             if !is_proven {
                 self.say(&format_args!("\n{}", gaps.view(config, gap).description));
             }

@@ -6,6 +6,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use super::ledger::{Ledger, NearMatch, Shard};
 use super::limits::Omission;
 use super::pending::Bookmark;
+use super::progress::TopicReadProgress;
 use super::proof::{Digest, Evidence, connector_name};
 use super::rows::{AuditedRow, RowSummary, for_all_rows, has_row_ids, survey};
 use super::trace::Trace;
@@ -53,10 +54,12 @@ struct Matcher {
     has_row_ids: bool,
     decoder: RecordDecoder,
     trace: Option<Trace>,
+    progress: TopicReadProgress,
 }
 
 impl Matcher {
     fn visit(&mut self, record: &ConsumedRecord<'_>) -> ControlFlow<()> {
+        self.progress.count_record();
         let evidence = Evidence::of_record(record, &self.connector, &mut self.decoder);
         let evidence = evidence.filter(|it| it.names_row(self.has_row_ids));
         if self.decoder.check().is_err() {
@@ -272,6 +275,7 @@ impl Search {
             has_row_ids: self.has_row_ids,
             decoder: self.comparison.decoder(),
             trace: self.trace.take(),
+            progress: TopicReadProgress::begin(),
         };
         let spans = self.names.iter();
         let spans = spans.map(|topic| (topic.clone(), RecordRange::Time(window)));
