@@ -1,5 +1,6 @@
 //! Configuration arguments shared by all commands, and configuration loading.
 
+pub(super) mod local_file;
 mod registered;
 
 use std::path::{Path, PathBuf};
@@ -7,7 +8,7 @@ use std::sync::OnceLock;
 
 use clap::Args;
 
-use super::files::{ConfigFiles, FilesError, worker_file};
+use super::files::{ConfigFiles, FilesError, find_local_file, worker_file};
 use super::{Exit, print_error};
 use crate::config::{
     self, ConfigErrors, Connector, EnvFileError, Environment, FileExplanation, Finding,
@@ -197,17 +198,30 @@ impl ConfigArgs {
     }
 
     /// Returns the given connectors or, if there are none, the files in the default locations, or else
-    /// the worker's registered connectors.
+    /// the worker's registered connectors, or else the file in the working directory.
     ///
     /// # Errors
     /// Fails if no connector is found.
     pub(super) fn connectors(&self, paths: Vec<PathBuf>) -> Result<Vec<PathBuf>, LoadError> {
         match self.files(paths, &self.environment()?) {
-            Err(missing @ FilesError::NotFound(_)) => {
-                registered::list(&self.load_worker()?.ok_or(missing)?)
-            }
+            Err(missing @ FilesError::NotFound(_)) => match self.load_worker()? {
+                Some(worker) => registered::list(&worker),
+                None => Ok(vec![self.take_local_file(missing)?]),
+            },
             files => Ok(files?.connectors),
         }
+    }
+
+    /// Returns the file in the working directory and says so, if this command may use it.
+    fn take_local_file(&self, missing: FilesError) -> Result<PathBuf, LoadError> {
+        let has_worker = worker_file(self.worker.clone(), &self.environment()?).is_some();
+        let is_permitted = local_file::is_permitted() && !has_worker;
+        let Some(file) = find_local_file().filter(|_| is_permitted) else {
+            return Err(missing.suggest_local_file().into());
+        };
+
+        print_error(&format_args!("using ./{}", file.display()), Exit::Clean);
+        Ok(file)
     }
 
     /// Runs a command for each of [those connectors](Self::connectors), and tells it whether that is the

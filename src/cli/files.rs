@@ -8,6 +8,9 @@ use crate::config::{self, Environment};
 /// Default configuration directory, typically a container mount.
 const DEFAULT_CONFIG_DIR: &str = "/etc/outboxd";
 
+/// The file that `init` writes by default, in the working directory.
+const LOCAL_FILE: &str = "connector.properties";
+
 /// The configuration files to read.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ConfigFiles {
@@ -28,6 +31,13 @@ pub(super) enum FilesError {
         .0.display()
     )]
     NotFound(PathBuf),
+    /// The only configuration is in the working directory, and has to be named.
+    #[error(
+        "no configuration given: pass {file} as FILE to use the one in this directory. It is the \
+         default only for commands that change nothing, and only without a worker file",
+        file = LOCAL_FILE
+    )]
+    LocalFileNotNamed,
     /// The command requires a single connector, but several were found.
     #[error(
         "this command requires a single connector, but several were found: {0}. Pass one of them as FILE"
@@ -40,6 +50,16 @@ pub(super) enum FilesError {
         /// The underlying I/O error.
         source: std::io::Error,
     },
+}
+
+impl FilesError {
+    /// Replaces an error about a missing configuration if the working directory has one.
+    pub(super) fn suggest_local_file(self) -> Self {
+        match self {
+            Self::NotFound(_) if find_local_file().is_some() => Self::LocalFileNotNamed,
+            error => error,
+        }
+    }
 }
 
 impl ConfigFiles {
@@ -96,6 +116,11 @@ impl ConfigFiles {
         }
         Ok(Self { connectors, worker })
     }
+}
+
+/// Returns the file that `init` writes by default, if the working directory has it.
+pub(super) fn find_local_file() -> Option<PathBuf> {
+    Some(PathBuf::from(LOCAL_FILE)).filter(|path| path.is_file())
 }
 
 /// Returns the given worker file, or else the one in `OUTBOXD_WORKER`.

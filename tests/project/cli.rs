@@ -4,6 +4,7 @@ mod check;
 mod completions;
 mod configuration;
 mod generated_files;
+mod local_file;
 
 use std::process::Command;
 
