@@ -285,6 +285,7 @@ pub fn main() -> ExitCode {
     terminal::set_verbose(arguments.verbose);
     // Any other first call makes OpenSSL free its state at exit, while detached threads still use it.
     openssl::init();
+    config_args::local_file::permit_if_read_only(&matches);
     let format = arguments.log_format;
     // `run` initialises logging later, from its configuration.
     if !matches!(arguments.command, Command::Run(_))

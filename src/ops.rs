@@ -6,6 +6,7 @@
 
 mod access;
 mod blockers;
+mod catch_up;
 mod connect;
 mod connector_info;
 mod connector_status;

@@ -115,10 +115,11 @@ fn load(
     access: &AccessSettings,
 ) -> anyhow::Result<(LoadedConnectors, Option<WorkerConfig>)> {
     let (loaded, worker) = match sources.load_all(files) {
-        Err(missing @ LoadError::Files(FilesError::NotFound(_))) => (
-            LoadedConnectors::default(),
-            Some(sources.load_worker()?.ok_or(missing)?),
-        ),
+        Err(LoadError::Files(missing @ FilesError::NotFound(_))) => {
+            let worker = sources.load_worker()?;
+            let worker = worker.ok_or_else(|| missing.suggest_local_file())?;
+            (LoadedConnectors::default(), Some(worker))
+        }
         loaded if access.allows_registration => (loaded?, sources.load_worker()?),
         loaded => (loaded?, None),
     };
@@ -241,6 +242,7 @@ fn status_factory(monitor: &Monitor, exporter: Option<Arc<SpanExporter>>) -> Sta
     Box::new(move |config| {
         let database = config.source().kind().database();
         let status = monitor.add_connector_with_database(connector_info(config), database);
+        status.announce_first_delivery();
         status.set_event_finder(events::finder::event_finder(config));
         if let Some((exporter, source)) = exporter.as_ref().zip(traces::span_source(config)) {
             exporter.attach(&status, source);
@@ -262,7 +264,7 @@ async fn serve(
             .address()
             .context("could not determine the HTTP listen address")?;
         tracing::info!(
-            "Metrics and health at http://{address} (/metrics, /health/live, /health/ready); status page at http://{address}/."
+            "Metrics and health at http://{address} (status page, /metrics, /health/ready)."
         );
         let server = server.with_access(access).with_registrar(registrar);
         tokio::spawn(server.serve(monitor.clone()));

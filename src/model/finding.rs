@@ -34,6 +34,8 @@ pub(crate) enum FindingSubject {
     UnconvertedSlot,
     /// A polled table's columns, indexes or engine. MySQL's setup script includes the fix.
     TableDefinition,
+    /// The server does not limit a slot's WAL. `run` logs that at every start, and so only briefly.
+    UnlimitedWal,
 }
 
 /// The severity of a finding, in ascending order.

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::{Mutex, MutexGuard};
 
 use super::ConnectorInfo;
+use super::catch_up::CatchUpLog;
 use super::connect::EventFinder;
 use super::control::{AssignedLimits, Control, DesiredState};
 use super::counters::ActivityCounters;
@@ -60,6 +62,8 @@ struct StatusInner {
     gaps: Mutex<GapWatch>,
     verdict: Mutex<VerdictState>,
     delay: Mutex<DelayWatch>,
+    catch_up: Mutex<CatchUpLog>,
+    logs_first_delivery: AtomicBool,
     progress: Mutex<ProgressWatch>,
     trend: Mutex<Trend>,
     /// The backlog of each polled table.
@@ -101,6 +105,8 @@ impl ConnectorStatus {
             gaps: Mutex::default(),
             verdict: Mutex::default(),
             delay: Mutex::default(),
+            catch_up: Mutex::default(),
+            logs_first_delivery: AtomicBool::new(false),
             progress: Mutex::default(),
             trend: Mutex::default(),
             tables: Mutex::default(),
@@ -352,6 +358,14 @@ impl ConnectorStatus {
         &self.shared.metrics.handles
     }
 
+    /// Makes the connector log its first delivery, which shows that the whole path works. Commands
+    /// that send events have their own summary instead.
+    pub(crate) fn announce_first_delivery(&self) {
+        self.shared
+            .logs_first_delivery
+            .store(true, Ordering::Relaxed);
+    }
+
     /// Records events that the broker acknowledged for one topic.
     pub fn record_delivered(&self, topic: &str, events: u64) {
         let StatusInner {
@@ -362,7 +376,12 @@ impl ConnectorStatus {
             ..
         } = &*self.shared;
         metrics.record_delivered(registry, &info.name, topic, events);
-        counters.record_delivered(events);
+
+        let is_first = counters.record_delivered(events);
+        if is_first && self.shared.logs_first_delivery.load(Ordering::Relaxed) {
+            let topic = topic.escape_debug();
+            tracing::info!("Delivered the first event since the start, to {topic}.");
+        }
     }
 
     /// Records the commit-to-acknowledgement latency of a transaction. Events that are acknowledged
@@ -605,6 +624,10 @@ impl ConnectorStatus {
 
     pub(super) fn delay_watch(&self) -> MutexGuard<'_, DelayWatch> {
         self.shared.delay.lock()
+    }
+
+    pub(super) fn catch_up_log(&self) -> MutexGuard<'_, CatchUpLog> {
+        self.shared.catch_up.lock()
     }
 
     pub(super) fn trend(&self) -> MutexGuard<'_, Trend> {

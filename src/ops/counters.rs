@@ -28,8 +28,9 @@ pub(super) struct ActivityCounters {
 }
 
 impl ActivityCounters {
-    pub(super) fn record_delivered(&self, events: u64) {
-        self.events.fetch_add(events, Ordering::Relaxed);
+    /// Counts delivered events. Returns whether they are the first.
+    pub(super) fn record_delivered(&self, events: u64) -> bool {
+        self.events.fetch_add(events, Ordering::Relaxed) == 0 && events > 0
     }
 
     pub(super) fn events(&self) -> u64 {

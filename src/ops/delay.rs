@@ -154,18 +154,25 @@ impl ConnectorStatus {
     fn oldest_unread(&self, now: Instant) -> OldestEvent {
         let capture_age = self.capture_view().map_or(0, |capture| capture.age);
         let is_capture_stale = capture_age > u64::from(CaptureView::MAX_IDLE_AGE);
-        let confirmed = self.confirmed();
 
-        let mut watch = self.delay_watch();
-        watch.wal_ends.pass(|end| Some(*end) <= confirmed);
-        if is_capture_stale || watch.is_far_behind || watch.wal_ends.is_far_behind(now) {
+        if self.is_reader_far_behind(now) || is_capture_stale {
             OldestEvent::Unknown
         } else {
             OldestEvent::None
         }
     }
 
-    fn backlog_size(&self, now: Instant) -> Option<u64> {
+    /// Returns whether the unread part of the log may have events that are already late.
+    pub(super) fn is_reader_far_behind(&self, now: Instant) -> bool {
+        let confirmed = self.confirmed();
+
+        let mut watch = self.delay_watch();
+        watch.wal_ends.pass(|end| Some(*end) <= confirmed);
+        watch.is_far_behind || watch.wal_ends.is_far_behind(now)
+    }
+
+    /// Returns the size of the backlog, in the source's own unit.
+    pub(super) fn backlog_size(&self, now: Instant) -> Option<u64> {
         let tables = self.tables();
         if !tables.is_empty() {
             return Some(tables.iter().map(|(_, table)| table.pending_rows).sum());

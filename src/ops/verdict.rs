@@ -198,11 +198,14 @@ impl ConnectorStatus {
     }
 
     /// Logs the problems that have lasted, at a low rate. Each was first logged where it arose,
-    /// except lateness, which is found here.
+    /// except lateness, which is found here. Also logs the progress through a backlog.
     pub(super) fn log_lasting_problems(&self, now: Instant) {
         // Use the error level so that no log filter disables the span.
         let _span = tracing::error_span!("relay", connector = %self.name()).entered();
         self.track_delay(now);
+        if let Some(line) = self.track_catch_up(now) {
+            tracing::info!("{line}");
+        }
 
         let verdict = self.verdict(now);
         self.verdict_state().history.remind(&verdict, now);

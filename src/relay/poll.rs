@@ -29,8 +29,7 @@
 //! Maintenance and reports:
 //!
 //! - `retention` deletes old rows, and `stranded` searches for rows in no known state.
-//! - `count_log` limits how often dead and stranded rows are logged, and `first_delivery` logs the
-//!   first delivered row.
+//! - `count_log` limits how often dead and stranded rows are logged.
 //! - `check` and `peek` are those commands, and `backlog` judges the undelivered rows for `check`
 //!   and `status`.
 
@@ -42,7 +41,6 @@ mod count_log;
 mod discard;
 mod doubts;
 mod event_columns;
-mod first_delivery;
 mod held_topics;
 mod lifecycle;
 mod marking;

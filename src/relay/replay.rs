@@ -296,7 +296,7 @@ impl Replay {
         );
         let rows = rows.filter(self.filter.as_deref()).without_locks();
         let scan_sender = ScanSender::new(sender, EventLocation::Replay, None);
-        let mut on_progress = |current: ScanProgress<'_>| progress(current.rows_acknowledged);
+        let mut on_progress = |current: ScanProgress| progress(current.rows_acknowledged);
         let result = scan_sender
             .send_all(rows, &mut on_progress, Some(on_rejected))
             .await;

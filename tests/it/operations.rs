@@ -8,6 +8,7 @@ mod dashboard;
 mod faults;
 mod gaps;
 mod health;
+mod healthy_start;
 mod helm;
 mod http_access;
 mod https;

@@ -373,14 +373,15 @@ impl Setup {
 
 /// Returns the WARN and ERROR lines of a log, and any lines that are not log entries.
 ///
-/// Four expected warnings are ignored: slot creation on the first start, apparent standbys caused
-/// by other tests' slots on the same server, the missing worker file, and a busy broker's timeout
-/// when the topics are listed.
+/// These expected warnings are ignored: rows that predate the slot, a holding slot, apparent standbys
+/// caused by other tests' slots on the same server, the missing worker file, and a busy broker's
+/// timeout when the topics are listed.
 pub fn warnings_and_errors(log: &str) -> Vec<String> {
     let is_unexpected = |line: &&str| {
         let level = line.split_whitespace().nth(1);
         !matches!(level, Some("INFO" | "DEBUG" | "TRACE"))
-            && !line.contains("Created replication slot")
+            && !line.contains("will not be sent (snapshot.mode=no_data)")
+            && !line.contains("which holds position")
             && !line.contains("The server appears to have standbys")
             && !line.contains("pass the worker file with --worker")
             && !line.contains("because the topics could not be listed")

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::{Value, json};
 
+use super::audit::progress::with_progress;
 use super::records::escape_line;
 use super::timestamp::timestamp_parser;
 use crate::cli::config_args::ConfigArgs;
@@ -65,7 +66,7 @@ impl FindArgs {
         let paths = Vec::from_iter(self.connector.clone());
         let exit = self.sources.for_each_connector(paths, |config, is_alone| {
             let verdict = self.instance.ask(config, &self.sources);
-            match try_block_on(self.search(config, &verdict)) {
+            match try_block_on(with_progress(self.search(config, &verdict))) {
                 Ok((events, _)) if events.is_empty() => Exit::Clean,
                 Ok((events, values)) => {
                     is_found = true;

@@ -37,7 +37,7 @@ pub(in crate::ops) struct TableBacklog {
     is_undated: bool,
     /// Whether the counts are still being refreshed.
     #[serde(skip)]
-    is_current: bool,
+    pub(in crate::ops) is_current: bool,
     /// Whether the server keeps refusing to count the rows.
     #[serde(skip)]
     is_refused: bool,

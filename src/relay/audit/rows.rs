@@ -162,6 +162,7 @@ fn visit_event<T>(
     event: &Event<'_>,
     visit: &mut impl FnMut(AuditedRow<'_>) -> T,
 ) -> Result<T, Failure> {
+    super::progress::count_row();
     let id = &*translator.row_id(event).unwrap_or_default();
     let is_unrouted = translator.is_change(event);
     let row_hash = IdHash::of_row(translator, event);

@@ -98,7 +98,7 @@ pub(super) async fn send(
     };
 
     let mut rows_read = 0;
-    let mut on_progress = |progress: ScanProgress<'_>| {
+    let mut on_progress = |progress: ScanProgress| {
         let earlier = std::mem::replace(&mut rows_read, progress.rows_read);
         status
             .metrics()

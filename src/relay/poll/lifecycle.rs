@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::first_delivery::FirstDelivery;
 use super::held_topics::HeldTopics;
 use super::poll_loop::{LoopExit, Marking, PollLoop, Timers};
 use super::table_guard::TableGuard;
@@ -43,7 +42,6 @@ pub(in crate::relay) struct PollRelay<'c> {
     held_topics: HeldTopics,
     /// Whether an attempt has inspected the tables and opened a producer.
     has_started: bool,
-    first_delivery: FirstDelivery,
 }
 
 impl<'c> PollRelay<'c> {
@@ -58,7 +56,6 @@ impl<'c> PollRelay<'c> {
             guard: TableGuard::new(config),
             held_topics: HeldTopics::new(config.common.router.has_fixed_topic()),
             has_started: false,
-            first_delivery: FirstDelivery::default(),
         }
     }
 
@@ -127,7 +124,6 @@ impl<'c> PollRelay<'c> {
                 stop,
                 status,
                 skip: &mut skip,
-                first_delivery: &mut self.first_delivery,
                 marking: std::mem::replace(&mut marking, initial_marking),
                 timers: Timers::new(clock::now()),
             };

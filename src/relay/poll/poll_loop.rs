@@ -23,7 +23,6 @@ use std::time::Instant;
 
 use tokio::time::sleep_until;
 
-use super::first_delivery::FirstDelivery;
 use super::held_topics::HeldTopics;
 use super::refused_marks::RefusedMarks;
 use super::table::PolledTable;
@@ -75,7 +74,6 @@ pub(super) struct PollLoop<'t, 'c> {
     pub(super) health: &'t mut DeliveryHealth<'c>,
     pub(super) stop: &'t Stop,
     pub(super) status: &'t ops::ConnectorStatus,
-    pub(super) first_delivery: &'t mut FirstDelivery,
     /// An operator's order that waits for the withdrawal of its record.
     pub(super) skip: &'t mut Option<ops::SkipOrder>,
     pub(super) fencing: Fencing,

@@ -414,7 +414,7 @@ async fn prepare_publication(
         database
             .add_to_publication(options, &missing_tables)
             .await?;
-        tracing::warn!(
+        tracing::info!(
             "Added the missing tables from table.include.list to publication {}.",
             options.publication
         );
@@ -453,16 +453,19 @@ async fn count_existing_rows(
     Ok(((!counts.is_empty()).then(|| counts.join(", ")), total))
 }
 
-/// Logs a one-time warning that the server now retains WAL for the slot, and that earlier rows are
-/// not sent.
+/// Logs the creation of the slot, as a warning if there are earlier rows that it does not send.
 fn log_slot_created(
     options: &SourceOptions,
     lsn: Lsn,
     existing_rows: Option<&str>,
     was_held: bool,
 ) {
+    let slot = &options.slot;
     let unsent_rows = match existing_rows {
-        None => "No rows predate the slot".to_owned(),
+        None => {
+            tracing::info!(slot = %slot, lsn = %lsn, "Created replication slot {slot}.");
+            return;
+        }
         Some(rows) if was_held => {
             format!(
                 "Of {rows}, those from before that position will not be sent (snapshot.mode=no_data)"
@@ -473,10 +476,8 @@ fn log_slot_created(
         }
     };
     tracing::warn!(
-        slot = %options.slot,
+        slot = %slot,
         lsn = %lsn,
-        "Created replication slot {} at {lsn}. {unsent_rows}. While outboxd is not running, the server will retain \
-         all WAL from the slot's position onwards.",
-        options.slot
+        "Created replication slot {slot}. {unsent_rows}; see `outboxd runbook publish-again`."
     );
 }

@@ -1,7 +1,5 @@
 //! The initial snapshot, which sends the rows that predate the slot.
 
-use std::time::Duration;
-
 use super::claim_watch::wait_for_lost_claim;
 use super::first_start::{FirstStart, PendingSnapshot};
 use super::prepare::PreparedStream;
@@ -20,9 +18,6 @@ use crate::source::postgres::{
 };
 use crate::source::table::Table;
 use crate::translate::EventTranslator;
-
-/// The interval between progress messages.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The initial snapshot, which sends existing rows as if they had just been inserted
 /// (`snapshot.mode=initial`). The slot is created only after every row is acknowledged, so the next
@@ -110,11 +105,10 @@ impl InitialSnapshot<'_> {
         let store = first_start.holding_slot.gaps.store();
         status.alive_during(store.mark_slot(session)).await?;
 
-        tracing::warn!(
+        tracing::info!(
             slot = %source.slot,
             lsn = %lsn,
-            "Snapshot: {} sent and acknowledged. Created replication slot {} at {lsn}. While outboxd \
-             is not running, the server will retain all WAL from the slot's position onwards.",
+            "Snapshot: {} sent and acknowledged. Created replication slot {}.",
             quantity(sent_rows, "row", "rows"),
             source.slot
         );
@@ -133,6 +127,7 @@ impl InitialSnapshot<'_> {
             (None, None) => rows.count.clone(),
         };
         let is_resumed = rows.held.is_some();
+        let has_rows = rows.total > 0;
 
         let start_snapshot = Box::pin(first_start.begin_snapshot(rows));
         let (lsn, reader) = tokio::select! {
@@ -145,9 +140,9 @@ impl InitialSnapshot<'_> {
             tracing::info!(
                 "Snapshot: sending {count} before the slot is created at {lsn}, which was secured earlier. The rows that were written since will be sent twice."
             );
-        } else {
+        } else if has_rows {
             tracing::info!(
-                "Snapshot: sending {count}, as of {lsn}, before the slot is created. If interrupted, the snapshot will restart from the beginning."
+                "Snapshot: sending {count}, as of {lsn}. If interrupted, it starts again."
             );
         }
         Ok((lsn, reader))
@@ -284,24 +279,13 @@ impl InitialSnapshot<'_> {
             scan_sender.mark_as_initial(transaction, first.table.id);
         }
 
-        let mut last_logged_at = clock::now();
         let mut rows_read = 0;
-        let mut on_progress = |progress: ScanProgress<'_>| {
+        let mut on_progress = |progress: ScanProgress| {
             *sent_rows = progress.rows_acknowledged;
             for _ in rows_read..progress.rows_read {
                 self.status.metrics().snapshot_rows.increment(1);
             }
             rows_read = progress.rows_read;
-
-            if let Some(table) = progress.table
-                && clock::elapsed(last_logged_at) >= PROGRESS_INTERVAL
-            {
-                last_logged_at = clock::now();
-                tracing::info!(
-                    "Snapshot: {} sent so far, currently reading {table}.",
-                    quantity(progress.rows_acknowledged, "row", "rows")
-                );
-            }
         };
 
         let rows = RowScan::new(reader, tables.iter().zip(&selections), self.limits);

@@ -112,7 +112,7 @@ impl ChangeRelay<'_> {
     ) -> Result<(), Failure> {
         let status = self.context.status;
         tracing::info!(
-            "Snapshot: sending the rows that exist at {end}. If interrupted, the snapshot will restart from the beginning."
+            "Snapshot: sending the rows that exist at {end}. If interrupted, it starts again."
         );
         self.send_rows(session, planner, start, None, stop).await?;
 

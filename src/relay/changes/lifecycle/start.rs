@@ -52,9 +52,9 @@ impl<'c> ChangeRelay<'c> {
             return Err(Failure::NotYet(message));
         };
         if preflight.stored.is_none() {
-            tracing::warn!(
-                "This connector has not delivered any events yet. Starting after {start}. If it has in fact run \
-                 with other settings, such as other brokers, run it with those until it has caught up."
+            tracing::info!(
+                "No position is stored, so this is a first start. If the connector has run with other \
+                 brokers or settings, let it catch up with those."
             );
         }
 

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use super::markers::SnapshotMarkers;
 use super::{RowScan, ScannedRow};
 use crate::clock;
-use crate::model::{Begin, ErrorClass, Lsn, Problem, RelationId, TableName};
+use crate::model::{Begin, ErrorClass, Lsn, Problem, RelationId};
 use crate::relay::backoff::Backoff;
 use crate::relay::delivery::{BrokerWait, Checkpoint, Sent, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, Failure, cause};
@@ -33,9 +33,7 @@ pub(crate) struct ScanSender<'s, 'c> {
 }
 
 /// The progress of a scan.
-pub(crate) struct ScanProgress<'r> {
-    /// The table being read; `None` while waiting for the final acknowledgements.
-    pub(crate) table: Option<&'r TableName>,
+pub(crate) struct ScanProgress {
     /// The number of rows read.
     pub(crate) rows_read: u64,
     /// The number of rows acknowledged.
@@ -81,7 +79,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
     pub(crate) async fn send_all(
         mut self,
         mut rows: RowScan<'_>,
-        on_progress: &mut dyn FnMut(ScanProgress<'_>),
+        on_progress: &mut dyn FnMut(ScanProgress),
         mut on_rejected: Option<&mut dyn FnMut(&EventError)>,
     ) -> Result<(), Failure> {
         let mut skipped = 0;
@@ -126,7 +124,6 @@ impl<'s, 'c> ScanSender<'s, 'c> {
             let rows_acknowledged = rows.rows_read - pending as u64 - skipped;
             self.sender.status.progress().on_scanned(rows_acknowledged);
             on_progress(ScanProgress {
-                table: rows.table.map(|(_, name)| name),
                 rows_read: rows.rows_read,
                 rows_acknowledged,
             });

@@ -193,7 +193,6 @@ impl PollLoop<'_, '_> {
     ) {
         let id = table.relation().id;
         self.status.progress().on_progress();
-        self.first_delivery.on_marked(table, rows);
         self.marking = self.marking.after_mark(outcome.count);
         self.unmarked.on_marked(id, rows);
 

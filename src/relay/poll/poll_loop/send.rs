@@ -14,7 +14,6 @@ use crate::model::{TopicName, scale_interval, scale_limit};
 use crate::relay::delivery::{BrokerWait, CheckedWait, Checkpoint, Sent};
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::{EventSender, event_from_row};
-use crate::relay::poll::first_delivery::FirstDelivery;
 use crate::relay::poll::table::{MIN_BACKLOG_ROWS, PolledTable};
 use crate::sink::SinkError;
 use crate::source::poll::PolledRow;
@@ -216,13 +215,6 @@ impl PollLoop<'_, '_> {
         key: Option<&str>,
         event: &Event<'_>,
     ) {
-        if self.first_delivery.needs_row(self.unmarked)
-            && let Some((topic, _)) = self.delivery.oldest_record()
-        {
-            *self.first_delivery =
-                FirstDelivery::Sent(table.id(), row.id().clone(), topic.to_owned());
-        }
-
         self.unmarked.on_sent(table.id(), table.sent_row(row, key));
 
         if tracing::enabled!(target: SENT_LOG_TARGET, Level::DEBUG) {

@@ -107,7 +107,7 @@ impl Backfiller<'_> {
         let position = stream.slot.as_ref().and_then(|slot| slot.server_lsn);
         let sender = ScanSender::new(sender, EventLocation::Snapshot, position);
         let mut rows = 0;
-        let mut on_progress = |progress: ScanProgress<'_>| rows = progress.rows_acknowledged;
+        let mut on_progress = |progress: ScanProgress| rows = progress.rows_acknowledged;
         let scan = RowScan::new(
             reader,
             tables.iter().map(|(table, selection)| (table, selection)),

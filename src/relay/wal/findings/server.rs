@@ -1,6 +1,6 @@
 //! Findings about PostgreSQL server settings and limits.
 
-use crate::model::finding::Finding;
+use crate::model::finding::{Finding, FindingSubject};
 use crate::model::{Cause, Fix, advice, sql};
 use crate::source::postgres::findings::check_version;
 use crate::source::postgres::{APPLICATION_NAME, ServerFacts, SlotFacts, Standbys};
@@ -141,6 +141,7 @@ fn check_wal_retention(server: &ServerFacts) -> Option<Finding> {
              fills up, it drops the slot.",
             advice("turn on storage autogrow, and alert on the server's storage use"),
         )
+        .about(FindingSubject::UnlimitedWal)
     } else if limit == "-1" {
         Finding::warning(
             "max_slot_wal_keep_size is -1, so the server will retain unlimited WAL for the slot while outboxd is \
@@ -150,6 +151,7 @@ fn check_wal_retention(server: &ServerFacts) -> Option<Finding> {
                  that exceeds it loses its waiting events",
             ),
         )
+        .about(FindingSubject::UnlimitedWal)
     } else {
         Finding::ok(format!(
             "The server retains at most {limit} of WAL for a slot (max_slot_wal_keep_size); beyond that limit, the slot \

@@ -2,7 +2,11 @@
 
 use std::collections::HashSet;
 
-use crate::model::finding::{Finding, Severity};
+use crate::model::finding::{Finding, FindingSubject, Severity};
+
+/// The line for PostgreSQL's default setting. `check` and the runbook have the details.
+const UNLIMITED_WAL: &str = "max_slot_wal_keep_size is -1, so WAL can fill the disk while outboxd is \
+                             stopped; see `outboxd runbook disk-filling`.";
 
 /// The warnings from the last check, kept so that each is logged only once while it persists.
 #[derive(Debug, Default)]
@@ -38,7 +42,7 @@ impl WarningLog {
         let current_warnings: HashSet<String> = findings
             .iter()
             .filter(|finding| finding.severity == Severity::Warning)
-            .map(ToString::to_string)
+            .map(to_line)
             .collect();
         let mut new_warnings: Vec<String> = current_warnings
             .difference(&self.logged_warnings)
@@ -50,10 +54,25 @@ impl WarningLog {
     }
 }
 
+fn to_line(finding: &Finding) -> String {
+    if finding.is_about(FindingSubject::UnlimitedWal) {
+        UNLIMITED_WAL.to_owned()
+    } else {
+        finding.to_string()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::model::advice;
+
+    #[test]
+    fn default_wal_setting_gives_one_short_line_with_a_runbook() {
+        let finding = Finding::warning("A.", advice("do it")).about(FindingSubject::UnlimitedWal);
+        assert_eq!(WarningLog::default().update(&[finding]), [UNLIMITED_WAL]);
+        assert!(UNLIMITED_WAL.len() <= 120);
+    }
 
     #[test]
     fn warning_is_logged_once_per_occurrence() {

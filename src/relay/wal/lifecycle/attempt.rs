@@ -333,13 +333,16 @@ fn log_stream_start(config: &PostgresSettings, prepared: &PreparedStream) {
 
     tracing::info!(
         connector = %config.name,
-        "Streaming {} of database {} at {} (slot {}, publication {}) to {}; {}.",
+        slot = %source.slot,
+        "Streaming {} of database {} at {} to {}.",
         outboxes.join(", "),
         source.database,
         prepared.server,
-        source.slot,
-        source.publication,
         config.destination(),
-        config.converters(),
+    );
+    tracing::debug!(
+        "Publication: {}; {}.",
+        source.publication,
+        config.converters()
     );
 }
