@@ -145,14 +145,21 @@ enum Command {
     ///
     /// Exit codes: 0 valid configuration; 2 invalid configuration.
     Explain(explain::ExplainArgs),
-    /// Show the next events without sending them.
+    /// Show the next events without sending them, or follow new ones.
     ///
     /// This command is read-only and is safe to use while outboxd or Debezium is running.
     ///
     /// Without --json, only the first 4 KiB of a value are shown.
     ///
+    /// With --follow, events are printed as they are committed, and no broker is contacted. A line on
+    /// standard error that begins with `outboxd: listening` says that every later commit will be seen.
+    /// Events that were already pending are not printed. In a polled table, a running relay can take a
+    /// row first. The WAL needs the publication, which `outboxd setup FILE --apply` creates.
+    ///
     /// Exit codes: 0 success, even if no events are pending; 1 the source cannot be read; 2 invalid
-    /// configuration.
+    /// usage or configuration. With --follow: 0 the count was reached, the timeout passed without -n, or
+    /// a signal or a closed pipe ended the command; 1 the timeout passed before the count, events cannot
+    /// or can no longer be seen, the output stayed blocked, or it would be a synchronous standby.
     Peek(peek::PeekArgs),
     /// Compare the outbox with the topics and list missing events.
     ///

@@ -65,6 +65,7 @@ pub(crate) use error::{Failure, PreflightError, RunFailure};
 pub(crate) use error::{AckError, HeartbeatError, ProtocolViolation, cause};
 pub(crate) use event::OwnedRecord;
 pub(crate) use event::RecordDecoder;
+pub(crate) use event::{FollowQueue, FollowUpdate};
 pub(crate) use gaps::ledger::Gap;
 pub(crate) use gaps::resolve::{
     AuditAttempt, ExpectedGap, GapForecast, GapList, StoredGaps, check_older_rows,
@@ -74,8 +75,8 @@ pub use offsets::{DebeziumOffset, OffsetLookup};
 pub use planned::PlannedTable;
 pub(crate) use poll::{
     BacklogReport, PollPlanner, PolledOutboxes, TableGuard, check_polled_tables,
-    check_with_backlogs, diagnose_polled_tables, discard_row, expired_rows_finding, name_dead_rows,
-    peek_pending_rows, preview_retention,
+    check_with_backlogs, diagnose_polled_tables, discard_row, expired_rows_finding,
+    follow_pending_rows, name_dead_rows, peek_pending_rows, preview_retention,
 };
 pub(crate) use replay::StoredEvents;
 pub use replay::{Replay, Selection};

@@ -17,6 +17,7 @@ mod rabbitmq;
 mod report;
 mod summary;
 mod unmatched;
+mod watching;
 mod write;
 
 use std::fmt::Display;
@@ -55,7 +56,7 @@ pub(super) struct InitArgs {
     /// Comma-separated list of Kafka brokers. For RabbitMQ, use amqp://user@host:5672/vhost or
     /// amqps://; the file takes the password from RABBITMQ_PASSWORD. For Azure Service Bus, use
     /// sb://NAMESPACE.servicebus.windows.net with an Azure identity, or a connection string, which
-    /// the file then takes from SERVICEBUS_CONNECTION.
+    /// the file then takes from SERVICEBUS_CONNECTION. The file is also written if no broker answers.
     #[arg(
         long,
         value_name = "HOST:PORT",

@@ -4,6 +4,8 @@ mod database;
 mod skip;
 mod status;
 
+use std::convert::Infallible;
+
 use async_trait::async_trait;
 
 pub(super) use database::{ChangeDatabase, LogDetails, LogName};
@@ -19,7 +21,8 @@ use crate::model::finding::Finding;
 use crate::ops::ConnectorStatus;
 use crate::relay::findings::TopicSample;
 use crate::relay::{
-    self, Failure, ProcessMode, RunContext, RunFailure, Stop, StoredEvents, StoredGaps, changes,
+    self, Failure, FollowQueue, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
+    StoredGaps, changes,
 };
 
 pub(super) struct ChangeDriver<'c>(pub(super) &'c dyn ChangeDatabase);
@@ -84,6 +87,10 @@ impl SourceDriver for ChangeDriver<'_> {
             Err(error) => return Err(error.into()),
         }
         Ok(summary)
+    }
+
+    async fn follow(&self, follower: &FollowQueue) -> Result<Infallible, Failure> {
+        Box::pin(changes::follow_changes(self.0, follower)).await
     }
 
     async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure> {

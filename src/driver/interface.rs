@@ -1,5 +1,6 @@
 //! The trait that every source implements for the commands, and the types that it uses.
 
+use std::convert::Infallible;
 use std::fmt::Display;
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -17,8 +18,8 @@ use crate::model::{SlotName, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::findings::{self, GuaranteeReport, TopicSample};
 use crate::relay::{
-    Failure, Guarantee, LogHistory, OwnedRecord, ProcessMode, RunContext, RunFailure, Stop,
-    StoredEvents, StoredGaps,
+    Failure, FollowQueue, Guarantee, LogHistory, OwnedRecord, ProcessMode, RunContext, RunFailure,
+    Stop, StoredEvents, StoredGaps,
 };
 
 /// The operations of one source. A provided method stands for a feature that the source lacks.
@@ -45,6 +46,10 @@ pub(crate) trait SourceDriver: Send + Sync {
 
     /// Passes each pending event to `visit`, until it breaks. Changes nothing.
     async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure>;
+
+    /// Passes each event that is committed from now on to `follower`, until it is cancelled or can no
+    /// longer see them. Contacts no broker, and leaves nothing behind.
+    async fn follow(&self, follower: &FollowQueue) -> Result<Infallible, Failure>;
 
     /// Returns the rows that `replay`, `audit` and `find` read.
     fn stored_events(&self) -> StoredEvents<'_>;

@@ -2,6 +2,7 @@
 
 mod status;
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -21,12 +22,17 @@ use crate::relay::changes::{
 };
 use crate::relay::findings::{TopicSample, check_with_sink};
 use crate::relay::{
-    self, Failure, Guarantee, PolledOutboxes, ProcessMode, RunContext, RunFailure, Stop,
-    StoredEvents,
+    self, Failure, FollowQueue, Guarantee, PolledOutboxes, ProcessMode, RunContext, RunFailure,
+    Stop, StoredEvents,
 };
 
 /// The time for which `adopt` searches a table for stranded rows. Its verdict needs all of them.
 const STRANDED_SEARCH_TIME: Duration = Duration::from_secs(60);
+
+/// The shortest pause between two scans of `peek --follow`.
+const FOLLOW_PAUSE: Duration = Duration::from_millis(200);
+/// The same if every request is charged for.
+const METERED_FOLLOW_PAUSE: Duration = Duration::from_secs(1);
 
 /// What the commands need from a polled database beyond the polling interface.
 #[async_trait(?Send)]
@@ -137,6 +143,15 @@ impl SourceDriver for PolledDriver<'_> {
 
     async fn status(&self, _: bool, _: &dyn Output) -> Result<Summary, CommandError> {
         status::summarize(self.config).await
+    }
+
+    async fn follow(&self, follower: &FollowQueue) -> Result<Infallible, Failure> {
+        let pause = if self.database.is_metered() {
+            METERED_FOLLOW_PAUSE
+        } else {
+            FOLLOW_PAUSE
+        };
+        Box::pin(relay::follow_pending_rows(self.config, pause, follower)).await
     }
 
     async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure> {

@@ -6,6 +6,7 @@ mod skip;
 mod status;
 mod upgrade;
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -23,7 +24,7 @@ use crate::model::{SlotName, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::findings::TopicSample;
 use crate::relay::{
-    self, Failure, Guarantee, PendingEvent, ProcessMode, RunContext, RunFailure, Stop,
+    self, Failure, FollowQueue, Guarantee, PendingEvent, ProcessMode, RunContext, RunFailure, Stop,
     StoredEvents, StoredGaps,
 };
 
@@ -62,6 +63,10 @@ impl SourceDriver for WalDriver<'_> {
 
     async fn status(&self, _: bool, output: &dyn Output) -> Result<Summary, CommandError> {
         Box::pin(status::summarize(self.0, output)).await
+    }
+
+    async fn follow(&self, follower: &FollowQueue) -> Result<Infallible, Failure> {
+        Box::pin(relay::wal::follow(self.0, follower)).await
     }
 
     async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure> {

@@ -36,6 +36,8 @@ pub(crate) enum FindingSubject {
     TableDefinition,
     /// The server does not limit a slot's WAL. `run` logs that at every start, and so only briefly.
     UnlimitedWal,
+    /// No broker answers. `init` adds the steps that need none.
+    UnreachableBroker,
 }
 
 /// The severity of a finding, in ascending order.

@@ -75,6 +75,11 @@ impl SlotName {
         Self(format!("outboxd_trial_{}", uuid::Uuid::new_v4().simple()))
     }
 
+    /// Returns a new name for the temporary slot of `outboxd peek --follow`.
+    pub(crate) fn for_follower() -> Self {
+        Self(format!("outboxd_follow_{}", uuid::Uuid::new_v4().simple()))
+    }
+
     /// The hash separates long names that begin alike, and avoids the names of other slots.
     fn derive(&self, purpose: &str) -> Self {
         let hash = u32::from_be_bytes(short_digest(&self.0));

@@ -16,12 +16,14 @@
 //! - `preflight` runs the source's checks, for `check`, `run` and the other commands.
 //! - `watch` measures lag.
 //! - `status`, `peek`, `adopt` and `undelivered` implement the inspection commands, using `scan`.
+//! - `follow` shows new events for `peek --follow`.
 //! - `skip` skips poison events and obstacles.
 
 mod abandoned;
 mod adopt;
 mod change_loop;
 mod config;
+mod follow;
 mod ledger_access;
 mod lifecycle;
 mod obstacle;
@@ -45,6 +47,7 @@ mod writer;
 pub(crate) use abandoned::{check_abandoned_position, warn_about_abandoned_position};
 pub(crate) use adopt::ChangeAdoption;
 pub(crate) use config::ChangeConfig;
+pub(crate) use follow::follow_changes;
 pub(super) use ledger_access::LedgerAccess;
 pub(super) use lifecycle::ChangeRelay;
 pub(crate) use peek::peek_pending_changes;

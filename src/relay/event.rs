@@ -8,12 +8,13 @@
 //! - `change_reader` recognises the records of unrouted tables, which `fields` takes apart.
 //! - `selected` requests the Avro schemas that a comparison of rows with records needs.
 //! - `ids` holds compact sets of event IDs.
-//! - `preview` shows an event without sending it.
+//! - `preview` shows an event without sending it, and `follower` queues new ones for that.
 //! - `scan` reads whole tables.
 
 mod change_reader;
 mod decoder;
 mod fields;
+mod follower;
 pub(super) mod ids;
 mod preview;
 mod registry;
@@ -26,6 +27,7 @@ pub(super) mod unsent;
 
 pub(crate) use change_reader::{ChangeReader, ChangeRecord};
 pub(crate) use decoder::{RecordComparison, RecordDecoder, ValueForm};
+pub(crate) use follower::{FollowQueue, FollowUpdate};
 pub(crate) use preview::OwnedRecord;
 pub(super) use sender::EventSender;
 

@@ -31,7 +31,7 @@
 //! - `retention` deletes old rows, and `stranded` searches for rows in no known state.
 //! - `count_log` limits how often dead and stranded rows are logged.
 //! - `check` and `peek` are those commands, and `backlog` judges the undelivered rows for `check`
-//!   and `status`.
+//!   and `status`. `follow` is `peek --follow`.
 
 mod backlog;
 mod backoff;
@@ -41,6 +41,7 @@ mod count_log;
 mod discard;
 mod doubts;
 mod event_columns;
+mod follow;
 mod held_topics;
 mod lifecycle;
 mod marking;
@@ -63,6 +64,7 @@ mod upkeep;
 pub(crate) use backlog::{BacklogReport, name_dead_rows};
 pub(crate) use check::{check_polled_tables, check_with_backlogs, diagnose_polled_tables};
 pub(crate) use discard::discard_row;
+pub(crate) use follow::follow_pending_rows;
 pub(super) use lifecycle::PollRelay;
 pub(crate) use outboxes::{PollPlanner, PolledOutboxes};
 pub(crate) use peek::peek_pending_rows;

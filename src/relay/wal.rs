@@ -34,7 +34,7 @@
 //!
 //! - `adopt` inspects a Debezium connector's slot and offset.
 //! - `conversion` judges whether a slot of another plug-in can become a pgoutput slot.
-//! - `peek` reads pending events without consuming them.
+//! - `peek` reads pending or new events without consuming them.
 //! - `skip` runs a connector until `skip_state` has skipped one event or transaction.
 //! - `partition_topics` finds the partitions whose rows cannot be read through their root.
 //! - `coverage` finds the tables whose rows a slot's reader delivers.
@@ -86,6 +86,7 @@ pub(crate) use former_slots::FormerSlots;
 pub(crate) use holding_slot::has_unfinished_start;
 pub(super) use lifecycle::WalRelay;
 pub(crate) use peek::PendingEvent;
+pub(crate) use peek::follow::follow;
 pub(crate) use peek::peek;
 pub(super) use peek::peek_copy;
 pub(crate) use recovery_slot::{has_held_position, release_recovery_slot, replace_lost_slot};

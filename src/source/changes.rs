@@ -323,6 +323,13 @@ pub(crate) trait ChangeSession: Send + Sync {
     /// change. This needs no claim, and must not disturb the session that holds it.
     async fn scan(&mut self, after: Option<&SourcePosition>) -> Result<()>;
 
+    /// Starts reading at the current end of the log, for a command that waits for new entries. Like
+    /// a [scan](Self::scan), this needs no claim, and must not disturb any other reader.
+    async fn watch(&mut self) -> Result<()> {
+        let message = format!("new events of {} cannot be followed", self.describe());
+        Err(DatabaseError::new(ErrorClass::Fatal, message))
+    }
+
     /// Waits until [`read`](Self::read) may have something to return. This must be cancel-safe, and
     /// must return at once if the last batch [had more](ChangeBatch::has_more).
     async fn readable(&mut self);

@@ -106,6 +106,7 @@ pub(crate) use slot_rows::SlotReader;
 #[cfg(test)]
 pub(crate) use slot_server::WaitReporter;
 pub(crate) use slot_server::{NetworkServer, SlotServer, SlotSession};
+pub(crate) use stream::following::FollowerSession;
 pub(crate) use stream::timeline::{TimelineSwitch, timeline_history};
 pub(crate) use stream::window::{Arrivals, ReceiveBuffer};
 pub use stream::{ReplicationStream, SlotCopy, StreamEvent, SystemIdentity};

@@ -7,6 +7,7 @@ mod audit_verdicts;
 mod blockers;
 mod by_source;
 mod check;
+mod follow;
 mod footprint;
 mod init;
 mod lookup;

@@ -1,20 +1,28 @@
 //! `outboxd peek`: shows the next events without sending them.
 
+mod follow;
+mod format;
+mod writer;
+
 use std::fmt::Display;
 use std::num::NonZeroUsize;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
-use serde_json::{Map, Value};
 
+use self::follow::FollowLimits;
+use self::format::EventFormat;
 use super::records::RecordFormatter;
 use crate::cli::config_args::ConfigArgs;
 use crate::cli::{Exit, print_data, print_error, run_command};
-use crate::config::Connector;
+use crate::config::{Connector, parse_duration};
 use crate::driver::{self, CommandError};
 use crate::relay::OwnedRecord;
-use crate::spelling::spell;
+
+/// The number of pending events that are shown without `-n`.
+const DEFAULT_LIMIT: usize = 20;
 
 /// `outboxd peek`
 #[derive(Debug, Args)]
@@ -24,9 +32,15 @@ pub(in crate::cli) struct PeekArgs {
     connector: Option<PathBuf>,
     #[command(flatten)]
     sources: ConfigArgs,
-    /// Maximum number of events to show.
-    #[arg(short = 'n', value_name = "EVENTS", default_value = "20")]
-    limit: NonZeroUsize,
+    /// Print new events as they are committed, instead of the pending ones. Needs no broker.
+    #[arg(short, long)]
+    follow: bool,
+    /// Maximum number of events to show. Defaults to 20, or to no limit with --follow.
+    #[arg(short = 'n', value_name = "EVENTS")]
+    limit: Option<NonZeroUsize>,
+    /// With --follow, end after listening for this long, e.g. 30s, 2m, or a number of seconds.
+    #[arg(long, value_name = "DURATION", requires = "follow", value_parser = parse_timeout)]
+    timeout: Option<Duration>,
     /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
@@ -38,25 +52,41 @@ impl PeekArgs {
             Ok(loaded) => loaded.config,
             Err(errors) => return print_error(&errors, Exit::Usage),
         };
-        run_command(self.print_events(&config))
+        if !self.follow {
+            return run_command(self.print_pending(&config));
+        }
+
+        let format = EventFormat {
+            records: RecordFormatter::without_broker(&config),
+            is_json: self.json,
+        };
+        let limits = FollowLimits {
+            count: self.limit,
+            timeout: self.timeout,
+        };
+        run_command(follow::follow(&config, format, limits))
     }
 
-    async fn print_events(&self, config: &Connector) -> Result<Exit, CommandError> {
-        let formatter = RecordFormatter::new(config).await;
+    async fn print_pending(&self, config: &Connector) -> Result<Exit, CommandError> {
+        let format = EventFormat {
+            records: RecordFormatter::new(config).await,
+            is_json: self.json,
+        };
+        let limit = self.limit.map_or(DEFAULT_LIMIT, NonZeroUsize::get);
+
         let mut number = 0;
         let mut on_record = |record: &Result<OwnedRecord, String>, lsn: Option<&dyn Display>| {
             number += 1;
-            match self.json {
-                true => print_data(&record_to_json(record, lsn, &formatter)),
-                false => print_data(&format_record(number, record, lsn, &formatter)),
-            }
-            match number == self.limit.get() {
-                true => ControlFlow::Break(()),
-                false => ControlFlow::Continue(()),
+            print_data(&format.apply(number, record, lsn.map(|lsn| lsn.to_string())));
+            if number == limit {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
             }
         };
         let driver = driver::select(config);
         driver.peek(&mut on_record).await?;
+
         if number == 0 {
             print_error(&driver.wording().nothing_pending, Exit::Clean);
         }
@@ -64,31 +94,23 @@ impl PeekArgs {
     }
 }
 
-/// Formats a record as text. `lsn` is `None` for polled rows, which have no log position.
-fn format_record(
-    number: usize,
-    record: &Result<OwnedRecord, String>,
-    lsn: Option<&dyn Display>,
-    formatter: &RecordFormatter,
-) -> String {
-    match record {
-        Ok(record) => {
-            let suffix = lsn.map_or(String::new(), |lsn| format!(", committed at {lsn}"));
-            formatter.format_record(number, record, &suffix)
-        }
-        Err(reason) => spell(format!("{number}. cannot be sent: {reason}\n")),
-    }
+/// Parses a duration with a unit, or a number of seconds.
+fn parse_timeout(text: &str) -> Result<Duration, String> {
+    let duration = parse_duration(text).or_else(|_| parse_duration(&format!("{text}s")));
+    duration.map_err(|_| "expected a positive duration, such as 30s, 2m or 30".to_owned())
 }
 
-fn record_to_json(
-    record: &Result<OwnedRecord, String>,
-    lsn: Option<&dyn Display>,
-    formatter: &RecordFormatter,
-) -> Value {
-    let mut fields = match record {
-        Ok(record) => formatter.record_to_json(record),
-        Err(reason) => Map::from_iter([("problem".to_owned(), spell(reason.clone()).into())]),
-    };
-    fields.extend(lsn.map(|lsn| ("lsn".to_owned(), lsn.to_string().into())));
-    fields.into()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeout_is_in_seconds_unless_it_has_a_unit() {
+        for (text, seconds) in [("30", 30), ("30s", 30), ("2m", 120)] {
+            assert_eq!(parse_timeout(text), Ok(Duration::from_secs(seconds)));
+        }
+        for text in ["", "0", "-1", "1.5", "soon", "5ms"] {
+            assert!(parse_timeout(text).is_err(), "{text}");
+        }
+    }
 }

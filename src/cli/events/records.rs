@@ -51,6 +51,14 @@ impl RecordFormatter {
         }
         Self {
             partition_counts,
+            ..Self::without_broker(config)
+        }
+    }
+
+    /// Creates a formatter that contacts no broker, and so knows no partitions or topic limits.
+    pub(in crate::cli) fn without_broker(config: &Settings) -> Self {
+        Self {
+            partition_counts: BTreeMap::new(),
             decoder: RefCell::new(RecordDecoder::new(&config.avro)),
             sink: Arc::clone(&config.sink),
             size_limits: RefCell::default(),

@@ -3,9 +3,9 @@
 use std::fmt::Display;
 use std::path::Path;
 
-use super::InitArgs;
 use super::destination::Destination;
 use super::draft::{ConfigDraft, wrap};
+use super::{InitArgs, watching};
 use crate::cli::terminal::{Screen, render_item};
 use crate::cli::{Exit, Terminal, check, print_error, print_line, print_verbatim};
 use crate::config::Connector;
@@ -65,7 +65,10 @@ impl Report<'_> {
         let mut findings = Box::pin(driver::check_connector(config, &Terminal)).await;
         // The backlog is still the old worker's, and its size has been shown.
         findings.retain(|finding| finding.cause != Some(Cause::RowsLate));
-        self.print_problems(&findings, &self.switch_steps(draft))
+
+        let mut steps = watching::steps(self.file, config, &findings, false);
+        steps.extend(self.switch_steps(draft));
+        self.print_problems(&findings, &steps)
     }
 
     /// Prints the SQL that creates the table, and checks what does not depend on the table.
@@ -100,7 +103,10 @@ impl Report<'_> {
         };
         let file = self.file.display();
         let hint = format!("# {condition}, delete {file} and run init with --table. Otherwise:");
-        self.print_problems(&findings, &[hint, step])
+
+        let mut steps = vec![hint, step];
+        steps.extend(watching::steps(self.file, config, &findings, true));
+        self.print_problems(&findings, &steps)
     }
 
     /// Names each line that the user must set.

@@ -8,6 +8,7 @@ mod awaited_table;
 pub(crate) mod conversion;
 mod copied_database;
 mod first_start;
+pub(super) mod following;
 mod holding_slot;
 mod isolation;
 mod new_outboxes;

@@ -1,6 +1,7 @@
 //! Reads the pending events of a slot without consuming them.
 
 mod changes;
+pub(super) mod follow;
 #[cfg(test)]
 mod tests;
 

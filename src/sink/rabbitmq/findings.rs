@@ -9,7 +9,7 @@ use super::client::{Client, ExchangeState, inspect_exchange};
 use super::connection::Connection;
 use super::error::{exchange_name, short_string};
 use crate::model::advice;
-use crate::model::finding::Finding;
+use crate::model::finding::{Finding, FindingSubject};
 use crate::sink::CheckScope;
 use crate::sink::driver::CHECK_TIMEOUT;
 use crate::sink::queued::{ErrorKind, TransportError};
@@ -51,7 +51,8 @@ fn not_connected(error: &TransportError) -> Finding {
         _ => Finding::wait(
             format!("RabbitMQ is unreachable: {}.", error.message),
             advice("check the hosts, ports and TLS settings; `run` will keep retrying"),
-        ),
+        )
+        .about(FindingSubject::UnreachableBroker),
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::settings::TopicOrder;
 use crate::model::advice;
-use crate::model::finding::Finding;
+use crate::model::finding::{Finding, FindingSubject};
 use crate::sink::{EntitySettings, EntityState};
 
 /// The time that a database takes, by default, to detect that an instance's host is down.
@@ -24,7 +24,7 @@ pub(crate) fn check_service_bus(
                 advice(
                     "check the namespace name and that port 5671 is reachable without a proxy; `run` will keep retrying",
                 ),
-            )];
+            ).about(FindingSubject::UnreachableBroker)];
         }
     };
     let mut findings = vec![Finding::ok(format!("Service Bus is reachable: {host}."))];

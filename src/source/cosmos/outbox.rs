@@ -138,6 +138,11 @@ impl Outbox {
         self.with_tracker(|state| Some(state.events.get(&number)?.sort_key))
     }
 
+    /// Stops tracking an event that this process will not mark.
+    pub(super) fn forget(&self, number: i64) {
+        self.with_tracker(|state| state.remove(number));
+    }
+
     /// Like [`Self::take`], without the excluded events.
     pub(super) async fn take_except(
         &self,

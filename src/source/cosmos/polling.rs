@@ -160,9 +160,13 @@ impl PollSession for Session {
         if cursor.take_restart() {
             self.database.restart().await;
         }
-        let read = self
-            .database
-            .take_unheld(table, cursor.plan(&request), &request.held);
+        let mut query = cursor.plan(&request);
+        // Events are numbered when they are first read, so a second pass meets them out of order.
+        if cursor.is_forward_only() {
+            query.after = i64::MIN;
+        }
+
+        let read = self.database.take_unheld(table, query, &request.held);
         let batch = match share.is_empty() {
             // Commands read without the lease.
             true => read.await?,
@@ -172,6 +176,12 @@ impl PollSession for Session {
             self.database.lease().check_not_superseded().await?;
         }
         Ok(cursor.advance(batch, &request))
+    }
+
+    fn forget_row(&self, row: &RowId) {
+        if let Some(number) = row.number() {
+            self.database.outbox().forget(number);
+        }
     }
 
     async fn mark_delivered(&self, _: &TableMapping, rows: &[RowHandle]) -> Result<u64> {

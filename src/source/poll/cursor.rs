@@ -38,6 +38,10 @@ impl Cursor {
         }
     }
 
+    pub(in crate::source) const fn is_forward_only(&self) -> bool {
+        self.is_forward_only
+    }
+
     /// Makes the next read start at the beginning of the table.
     pub(crate) fn rewind(&mut self) {
         self.frontier = Frontier::default();

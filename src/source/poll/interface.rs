@@ -291,6 +291,9 @@ pub(crate) trait PollSession: Send + Sync {
 
     // Commands
 
+    /// Drops what the source remembers about a row that was read, and that this process will not mark.
+    fn forget_row(&self, _row: &RowId) {}
+
     /// Counts pending and dead rows. A metered source may return a count cached by this session.
     async fn backlog(&self, table: &TableMapping) -> Result<Backlog>;
 

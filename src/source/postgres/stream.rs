@@ -2,9 +2,11 @@
 //!
 //! - `walmsg` parses the walsender's messages.
 //! - `pgoutput` decodes the plugin messages that they contain.
+//! - `following` streams new commits through a temporary slot.
 //! - `timeline` reads the timeline history.
 //! - `window` observes and sizes the socket's receive buffer.
 
+pub(super) mod following;
 pub mod pgoutput;
 pub(super) mod timeline;
 pub mod walmsg;

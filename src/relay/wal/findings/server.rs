@@ -38,7 +38,7 @@ fn check_recovery(server: &ServerFacts) -> Option<Finding> {
     })
 }
 
-fn check_wal_level(server: &ServerFacts) -> Finding {
+pub(super) fn check_wal_level(server: &ServerFacts) -> Finding {
     match server.setting("wal_level") {
         Some("logical") => Finding::ok("wal_level is logical."),
         // PostgreSQL 19 and later (PostgreSQL documentation, "effective_wal_level").
@@ -315,7 +315,7 @@ pub(crate) fn check_standbys(standbys: &Standbys, stalled: &[String]) -> Option<
 }
 
 /// Parses the names in `[FIRST | ANY] number (name, …)` or `name, …`, removing any quotes.
-fn parse_standby_names(setting: &str) -> Vec<String> {
+pub(super) fn parse_standby_names(setting: &str) -> Vec<String> {
     let mut names = vec![String::new()];
     let mut in_quotes = false;
     for c in setting.chars() {

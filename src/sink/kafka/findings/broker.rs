@@ -1,6 +1,6 @@
 //! Findings about Kafka brokers and topics.
 
-use crate::model::finding::Finding;
+use crate::model::finding::{Finding, FindingSubject};
 use crate::model::{TopicName, advice};
 use crate::sink::{BrokerError, BrokerErrorKind, ClusterInfo};
 
@@ -142,7 +142,8 @@ fn broker_error_finding(error: &BrokerError) -> Finding {
         BrokerErrorKind::Name => wait_finding(
             "Could not resolve the host name of a Kafka broker",
             "check bootstrap.servers, and that the brokers' advertised names (advertised.listeners) resolve from this host",
-        ),
+        )
+        .about(FindingSubject::UnreachableBroker),
         BrokerErrorKind::Tls => wait_finding(
             "TLS with Kafka failed",
             "check security.protocol, ssl.truststore.location (or ssl.ca.location), and that the broker's port uses TLS",
@@ -154,7 +155,8 @@ fn broker_error_finding(error: &BrokerError) -> Finding {
         BrokerErrorKind::Unreachable => wait_finding(
             "Kafka is unreachable",
             "check that a broker is running at bootstrap.servers and that security.protocol matches the broker's listener",
-        ),
+        )
+        .about(FindingSubject::UnreachableBroker),
         BrokerErrorKind::Refused => wait_finding(
             "Kafka rejected the request",
             "check the client's permissions (Write on the topics, and before Kafka 2.8, IdempotentWrite on the cluster)",

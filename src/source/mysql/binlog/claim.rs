@@ -204,6 +204,17 @@ fn random_server_id() -> u32 {
     fastrand::u32(1 << 30..1 << 31)
 }
 
+/// Returns the replica id of a session that reads without the lock. It is above every random id, and
+/// is not the configured one. The connection's id separates it from those of other such sessions.
+pub(super) fn watcher_server_id(connection: u32, configured: Option<u32>) -> u32 {
+    let id = (3 << 30) | connection;
+    if configured == Some(id) {
+        id - (1 << 30)
+    } else {
+        id
+    }
+}
+
 /// Returns the name of the connector's lock, which has at most 64 characters. Instances of different
 /// releases must agree on it.
 fn lock_name(source: &BinlogSource) -> String {

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::sleep_until;
 
-use super::claim::{Claim, Holder, find_holder};
+use super::claim::{Claim, Holder, find_holder, watcher_server_id};
 use super::findings::{self, Logging};
 use super::headroom::{LagMeter, unread_bytes};
 use super::position::{BinlogPosition, to_timestamp};
@@ -113,6 +113,14 @@ impl BinlogSession {
         }
         self.holder = holder;
         Ok(())
+    }
+}
+
+/// Waits until the claim is lost, which is never for a session without one.
+async fn wait_for_loss(claim: Option<&Claim>) -> MySqlError {
+    match claim {
+        Some(claim) => claim.lost().await,
+        None => pending().await,
     }
 }
 
@@ -327,18 +335,29 @@ impl ChangeSession for BinlogSession {
         Ok(())
     }
 
+    async fn watch(&mut self) -> Result<()> {
+        self.stop_reading();
+        let end = self.log().await?.first_position(BinlogStart::End).await?;
+        let server_id = watcher_server_id(self.connection.id(), self.source.server_id);
+
+        let start = self.start_reading(Some(&end), Some(server_id), FetchSize::MAX_BYTES);
+        let reading = Box::pin(start).await?;
+        *self.reading.get_mut() = Some(reading);
+        Ok(())
+    }
+
     async fn readable(&mut self) {
         let reading = self.reading.get_mut().as_mut();
         let Some(reading) = reading.filter(|reading| reading.opening.is_none()) else {
             return;
         };
-        let (Some(claim), Some(next_check)) = (&self.claim, reading.next_check) else {
+        let Some(next_check) = reading.next_check else {
             return;
         };
         tokio::select! {
             biased;
             _ = reading.reader.readable() => {}
-            _ = claim.lost() => {}
+            _ = wait_for_loss(self.claim.as_ref()) => {}
             () = sleep_until(next_check) => {}
         }
     }
@@ -348,15 +367,9 @@ impl ChangeSession for BinlogSession {
             let message = "the binlog stream was closed while it could not be read";
             return Err(MySqlError::NotYet(message.to_owned()).into());
         };
-        let lost = async {
-            match &self.claim {
-                Some(claim) => claim.lost().await,
-                None => pending().await,
-            }
-        };
         let outcome = tokio::select! {
             biased;
-            error = lost => Err(error.into()),
+            error = wait_for_loss(self.claim.as_ref()) => Err(error.into()),
             outcome = self.read_batch(&mut reading, context) => outcome,
         };
         let batch = match outcome {

@@ -72,6 +72,10 @@ impl SnapshotSession {
         self.backend
     }
 
+    pub(in crate::source::postgres) fn into_connection(self) -> Connection {
+        self.connection
+    }
+
     /// Creates the temporary slot, imports its snapshot into `session`, and verifies that the slot
     /// can be copied later. Waits for open transactions to finish.
     ///

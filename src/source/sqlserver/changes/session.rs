@@ -13,7 +13,8 @@ use super::{
     access_findings,
 };
 use crate::model::finding::Finding;
-use crate::model::{CaptureView, Problem, Timestamp, scale_interval};
+use crate::model::{CaptureView, ErrorClass, Problem, Timestamp, scale_interval};
+use crate::source::DatabaseError;
 use crate::source::advisory::Advisory;
 use crate::source::changes::{
     Change, ChangeBatch, ChangeContext, ChangeSession, Continuity, LogInspection, PendingCount,
@@ -101,6 +102,22 @@ impl ChangeTableSession {
         let rows = self.log.positions(table, &self.source.connector).await?;
         self.uses_topic = self.source.may_use_topic && rows.is_none();
         Ok(rows.iter().flatten().map(|row| row.position).max())
+    }
+
+    /// Returns the position before the oldest change or after the newest, if the log has one.
+    async fn starting_position(&self, is_at_oldest: bool) -> Result<Option<SourcePosition>> {
+        let oldest = self.tables.before_oldest_change().unwrap_or_default();
+        let mut first = ResumePoint::at(oldest);
+
+        // A change table can start after everything that has been captured so far.
+        if !is_at_oldest
+            && let Some(newest) = self.newest().await?.filter(|newest| *newest > oldest)
+        {
+            first = self.log.point_at(newest).await?;
+        }
+
+        first.tables = self.tables_after(&first);
+        Ok((!first.lsn.is_none()).then(|| SourcePosition::new(first)))
     }
 
     /// Opens a window on everything that has been captured since the last one. Returns the
@@ -193,18 +210,7 @@ impl ChangeSession for ChangeTableSession {
     }
 
     async fn first_position(&self) -> Result<Option<SourcePosition>> {
-        let oldest = self.tables.before_oldest_change().unwrap_or_default();
-        let mut first = ResumePoint::at(oldest);
-
-        // A change table can start after everything that has been captured so far.
-        if !self.source.starts_at_oldest
-            && let Some(newest) = self.newest().await?.filter(|newest| *newest > oldest)
-        {
-            first = self.log.point_at(newest).await?;
-        }
-
-        first.tables = self.tables_after(&first);
-        Ok((!first.lsn.is_none()).then(|| SourcePosition::new(first)))
+        self.starting_position(self.source.starts_at_oldest).await
     }
 
     fn warnings(&self) -> Vec<Finding> {
@@ -266,6 +272,15 @@ impl ChangeSession for ChangeTableSession {
         self.window = until.map(ResumePoint::at).map(open);
         self.follower = None;
         Ok(())
+    }
+
+    async fn watch(&mut self) -> Result<()> {
+        let Some(end) = self.starting_position(false).await? else {
+            let message = "the capture job has not processed the outbox yet; check that SQL Server \
+                Agent is running, and try again";
+            return Err(DatabaseError::new(ErrorClass::Retry, message));
+        };
+        self.follow(&end, FetchSize::MAX_BYTES).await
     }
 
     async fn readable(&mut self) {
