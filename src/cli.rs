@@ -22,6 +22,7 @@ mod runbook;
 mod runbook_variables;
 mod setup;
 mod status;
+mod teardown;
 mod terminal;
 mod traces;
 mod verdict;
@@ -234,6 +235,20 @@ enum Command {
     Health(health::HealthArgs),
     /// Print the SQL that prepares the database, or run it with --apply (PostgreSQL only).
     Setup(setup::SetupArgs),
+    /// List what outboxd has created for a connector, or remove it with --apply.
+    ///
+    /// Removes the replication slot, the stored position and gaps, and any trigger or lease, so that the
+    /// next start is a first start. For objects that others may use, or that outboxd may not have
+    /// created, such as the publication and the role, it only prints the SQL. It never removes the
+    /// outbox, its rows or columns, topics, or Debezium's offsets.
+    ///
+    /// It refuses while the connector is registered in the worker's config topic, an instance answers
+    /// over HTTP, or one holds the slot, lock or lease. Waiting events, an unknown backlog and open
+    /// gaps need --discard-pending. If it is interrupted, run it again.
+    ///
+    /// Exit codes: 0 listed, or removed; 1 the source cannot be read, or only a part was removed; 2
+    /// invalid configuration; 3 refused, and nothing was removed.
+    Teardown(teardown::TeardownArgs),
     /// Show delivery status: pending events, lag and the active reader.
     ///
     /// The first line is the verdict: ok, info, warn, page or unknown. Only a running instance can
@@ -317,6 +332,7 @@ pub fn main() -> ExitCode {
         Command::Replay(replay) => replay.execute().into(),
         Command::Setup(setup) => setup.execute().into(),
         Command::Status(status) => status.execute().into(),
+        Command::Teardown(teardown) => teardown.execute().into(),
         Command::Skip(skip) => skip.execute().into(),
         Command::Dead(dead) => dead.execute().into(),
         Command::Gaps(gaps) => gaps.execute().into(),

@@ -6,7 +6,7 @@
 //! - `interface` defines [`SourceDriver`], and `command` its output and errors.
 //! - `wal`, `polled` and `changes` implement it, one for each relay loop.
 //! - `postgres`, `mysql`, `sqlserver` and `cosmos` add what depends on the database, such as its setup SQL.
-//! - `run`, `check`, `setup`, `status`, `takeover` and `dead_rows` have the parts of the commands
+//! - `run`, `check`, `setup`, `status`, `takeover`, `teardown` and `dead_rows` have the parts of the commands
 //!   that do not depend on the database.
 //!
 //! No files import each other in a circle (`tests/project/architecture/layers.rs`).
@@ -25,6 +25,7 @@ mod setup;
 mod sqlserver;
 mod status;
 mod takeover;
+mod teardown;
 mod wal;
 
 pub(crate) use check::{check_connector, would_fall_back};
@@ -37,6 +38,7 @@ pub(crate) use run::{
 pub(crate) use setup::SetupRequest;
 pub(crate) use status::SourceBacklog;
 pub(crate) use takeover::{Predecessor, Takeover};
+pub(crate) use teardown::TeardownRequest;
 
 use crate::config::{Connector, PollConfig, SourceSettings};
 use crate::relay::findings;

@@ -80,6 +80,7 @@ pub(crate) use poll::{
 };
 pub(crate) use replay::StoredEvents;
 pub use replay::{Replay, Selection};
+pub(crate) use state::removal::TopicSearch;
 pub use stop::Stop;
 pub use supervisor::ProcessMode;
 pub(crate) use supervisor::RunContext;

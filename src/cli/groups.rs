@@ -8,7 +8,10 @@ pub(super) const GROUPS: [(&str, &[&str]); 4] = [
         "Everyday commands",
         &["run", "status", "check", "peek", "find", "health"],
     ),
-    ("Setup commands", &["init", "setup", "explain", "adopt"]),
+    (
+        "Setup commands",
+        &["init", "setup", "explain", "adopt", "teardown"],
+    ),
     (
         "Troubleshooting and repair commands",
         &[

@@ -111,7 +111,7 @@ azure.cosmos.source.database.name=app\nazure.cosmos.source.containers.includedLi
         ("postgresql", &["psql", "export PG"]),
         ("wal", &["pg_", "DROP PUBLICATION"]),
         ("binlog", &["SET PERSIST", "FLUSH BINARY LOGS"]),
-        ("cdc", &["sp_cdc", "DELETE FROM [dbo].[outboxd_position]"]),
+        ("cdc", &["sp_cdc"]),
         ("sqlserver", &["`KILL`", "ALTER LOGIN"]),
         ("cosmos", &["request_units", "outboxd-lease-"]),
         ("poll", &["outboxd dead", "## A polled outbox"]),

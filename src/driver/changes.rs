@@ -3,6 +3,7 @@
 mod database;
 mod skip;
 mod status;
+mod teardown;
 
 use std::convert::Infallible;
 
@@ -16,6 +17,7 @@ use super::interface::{PeekVisitor, SkipTarget, SourceDriver, Wording};
 use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
 use super::takeover::Predecessor;
+use super::teardown::{Inventory, TeardownRequest};
 use crate::model::SlotView;
 use crate::model::finding::Finding;
 use crate::ops::ConnectorStatus;
@@ -35,10 +37,6 @@ impl SourceDriver for ChangeDriver<'_> {
             status_heading: heading,
             nothing_pending: format!("the {noun} have no pending events"),
         }
-    }
-
-    fn runbook_variables(&self) -> Vec<(&'static str, String)> {
-        self.0.runbook_variables()
     }
 
     async fn run(&self, context: RunContext<'_>, mode: ProcessMode) -> Result<(), RunFailure> {
@@ -62,6 +60,13 @@ impl SourceDriver for ChangeDriver<'_> {
         output: &dyn Output,
     ) -> Result<(), CommandError> {
         self.0.set_up(request, output).await
+    }
+
+    async fn take_inventory(&self, request: &TeardownRequest) -> Result<Inventory, CommandError> {
+        let mut inventory = Box::pin(teardown::take_inventory(self.0, request)).await?;
+        self.0.keep_objects(&mut inventory).await;
+        inventory.keep_outbox();
+        Ok(inventory)
     }
 
     async fn plan_new_table(&self, output: &dyn Output) -> NewTablePlan {

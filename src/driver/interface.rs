@@ -12,6 +12,7 @@ use super::dead_rows::DeadRows;
 use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
 use super::takeover::Predecessor;
+use super::teardown::{Inventory, TeardownRequest};
 use crate::config::Settings;
 use crate::model::finding::Finding;
 use crate::model::{SlotName, SlotView};
@@ -36,6 +37,10 @@ pub(crate) trait SourceDriver: Send + Sync {
     /// Writes the SQL that prepares the database to `output`, or runs it.
     async fn set_up(&self, request: &SetupRequest, output: &dyn Output)
     -> Result<(), CommandError>;
+
+    /// Lists what the connector has left behind, and what stands against its removal. Changes nothing,
+    /// but takes the connector's lock if the request is to be applied.
+    async fn take_inventory(&self, request: &TeardownRequest) -> Result<Inventory, CommandError>;
 
     /// Writes the SQL that creates an outbox to `output`, for `init`.
     async fn plan_new_table(&self, output: &dyn Output) -> NewTablePlan;

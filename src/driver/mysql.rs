@@ -3,6 +3,7 @@
 mod adopt;
 mod setup;
 mod status;
+mod teardown;
 
 use std::sync::Arc;
 
@@ -11,11 +12,12 @@ use async_trait::async_trait;
 use super::changes::{ChangeDatabase, LogDetails, LogName};
 use super::polled::PolledDatabase;
 use super::setup::{NewTablePlan, admit_polling, refuse_to_apply, write_deletions};
+use super::teardown::{Inventory, TeardownRequest};
 use super::{CommandError, Output, SetupRequest, Takeover};
 use crate::config::{MySqlSettings, PollConfig, Settings};
+use crate::model::TableName;
 use crate::relay::changes::ChangeConfig;
 use crate::source::changes::{ChangeSource, SourcePosition};
-use crate::source::mysql::connection::{literal, quote_table};
 use setup::Script;
 
 impl ChangeConfig for MySqlSettings {
@@ -30,6 +32,17 @@ impl ChangeConfig for MySqlSettings {
 
 #[async_trait(?Send)]
 impl PolledDatabase for MySqlSettings {
+    async fn add_objects(
+        &self,
+        _: &[TableName],
+        request: &TeardownRequest,
+        inventory: &mut Inventory,
+    ) -> Result<(), CommandError> {
+        request.refuse_login()?;
+        teardown::keep_objects(self, inventory).await;
+        Ok(())
+    }
+
     fn change_log(&self) -> Option<&dyn ChangeConfig> {
         Some(self)
     }
@@ -58,15 +71,8 @@ impl PolledDatabase for MySqlSettings {
 
 #[async_trait(?Send)]
 impl ChangeDatabase for MySqlSettings {
-    fn runbook_variables(&self) -> Vec<(&'static str, String)> {
-        let Some(table) = &self.capture.position_table else {
-            return Vec::new();
-        };
-        vec![
-            ("store", "mysql-position-table".to_owned()),
-            ("POSITION_TABLE", quote_table(table)),
-            ("QUOTED_NAME", literal(&self.name)),
-        ]
+    async fn keep_objects(&self, inventory: &mut Inventory) {
+        teardown::keep_objects(self, inventory).await;
     }
 
     fn log_name(&self) -> LogName {

@@ -1,6 +1,7 @@
 //! The driver for every polled database.
 
 mod status;
+mod teardown;
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -13,8 +14,10 @@ use super::interface::{PeekVisitor, SkipTarget, SourceDriver, Wording};
 use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
 use super::takeover::Predecessor;
+use super::teardown::{Inventory, TeardownRequest};
 use crate::config::PollConfig;
 use crate::model::SlotView;
+use crate::model::TableName;
 use crate::model::finding::{Finding, Severity};
 use crate::ops::ConnectorStatus;
 use crate::relay::changes::{
@@ -43,6 +46,14 @@ pub(super) trait PolledDatabase: Sync {
         config: PollConfig<'_>,
         request: &SetupRequest,
         output: &dyn Output,
+    ) -> Result<(), CommandError>;
+
+    /// Adds what outboxd creates in this database for these tables to a teardown's inventory.
+    async fn add_objects(
+        &self,
+        tables: &[TableName],
+        request: &TeardownRequest,
+        inventory: &mut Inventory,
     ) -> Result<(), CommandError>;
 
     /// See [`SourceDriver::plan_new_table`].
@@ -135,6 +146,16 @@ impl SourceDriver for PolledDriver<'_> {
         output: &dyn Output,
     ) -> Result<(), CommandError> {
         self.database.set_up(self.config, request, output).await
+    }
+
+    async fn take_inventory(&self, request: &TeardownRequest) -> Result<Inventory, CommandError> {
+        let mut inventory = Inventory::default();
+        let tables = Box::pin(teardown::survey(self.config, &mut inventory)).await?;
+        self.database
+            .add_objects(&tables, request, &mut inventory)
+            .await?;
+        inventory.keep_outbox();
+        Ok(inventory)
     }
 
     async fn plan_new_table(&self, output: &dyn Output) -> NewTablePlan {

@@ -1,6 +1,7 @@
 //! What the commands need from PostgreSQL, for the WAL and for polled tables.
 
 mod setup;
+pub(super) mod teardown;
 mod variables;
 
 use async_trait::async_trait;
@@ -9,8 +10,10 @@ pub(super) use variables::runbook_variables;
 
 use super::polled::PolledDatabase;
 use super::setup::NewTablePlan;
+use super::teardown::{Inventory, TeardownRequest};
 use super::{CommandError, Output, SetupRequest};
 use crate::config::{PollConfig, PostgresSettings};
+use crate::model::TableName;
 use crate::model::finding::{Finding, Severity};
 use crate::relay::findings;
 use crate::relay::wal::findings::check_server;
@@ -31,6 +34,18 @@ impl PolledDatabase for PostgresSettings {
 
     async fn plan_new_table(&self, _: PollConfig<'_>, output: &dyn Output) -> NewTablePlan {
         plan_new_table(self, output).await
+    }
+
+    async fn add_objects(
+        &self,
+        tables: &[TableName],
+        request: &TeardownRequest,
+        inventory: &mut Inventory,
+    ) -> Result<(), CommandError> {
+        Box::pin(teardown::add_polling_objects(
+            self, tables, request, inventory,
+        ))
+        .await
     }
 
     async fn extend_findings(&self, findings: &mut Vec<Finding>) {

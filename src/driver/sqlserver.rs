@@ -4,6 +4,7 @@ mod adopt;
 mod setup;
 
 mod status;
+mod teardown;
 
 use async_trait::async_trait;
 
@@ -12,13 +13,26 @@ use super::polled::PolledDatabase;
 use super::setup::{NewTablePlan, admit_polling, refuse_to_apply, write_deletions};
 use super::status::Summary;
 use super::takeover::Takeover;
+use super::teardown::{Inventory, TeardownRequest};
 use super::{CommandError, Output, SetupRequest};
 use crate::config::{PollConfig, SqlServerSettings};
+use crate::model::TableName;
 use crate::relay::changes::ChangeConfig;
-use crate::source::sqlserver::{LogPosition, literal, quoted};
+use crate::source::sqlserver::LogPosition;
 
 #[async_trait(?Send)]
 impl PolledDatabase for SqlServerSettings {
+    async fn add_objects(
+        &self,
+        _: &[TableName],
+        request: &TeardownRequest,
+        inventory: &mut Inventory,
+    ) -> Result<(), CommandError> {
+        request.refuse_login()?;
+        teardown::keep_user(&self.source, inventory);
+        Ok(())
+    }
+
     fn change_log(&self) -> Option<&dyn ChangeConfig> {
         Some(self)
     }
@@ -46,11 +60,9 @@ impl PolledDatabase for SqlServerSettings {
 
 #[async_trait(?Send)]
 impl ChangeDatabase for SqlServerSettings {
-    fn runbook_variables(&self) -> Vec<(&'static str, String)> {
-        vec![
-            ("POSITION_TABLE", quoted(&self.capture.kept_in)),
-            ("QUOTED_NAME", literal(&self.name)),
-        ]
+    async fn keep_objects(&self, inventory: &mut Inventory) {
+        teardown::keep_capture(self, inventory);
+        teardown::keep_user(&self.source, inventory);
     }
 
     fn log_name(&self) -> LogName {

@@ -4,6 +4,7 @@ mod adopt;
 mod check;
 mod skip;
 mod status;
+mod teardown;
 mod upgrade;
 
 use std::convert::Infallible;
@@ -18,6 +19,7 @@ use super::postgres;
 use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
 use super::takeover::Predecessor;
+use super::teardown::{Inventory, TeardownRequest};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{SlotName, SlotView};
@@ -55,6 +57,12 @@ impl SourceDriver for WalDriver<'_> {
         output: &dyn Output,
     ) -> Result<(), CommandError> {
         postgres::set_up(self.0, request, output).await
+    }
+
+    async fn take_inventory(&self, request: &TeardownRequest) -> Result<Inventory, CommandError> {
+        let mut inventory = Box::pin(teardown::take_inventory(self.0, request)).await?;
+        inventory.keep_outbox();
+        Ok(inventory)
     }
 
     async fn plan_new_table(&self, output: &dyn Output) -> NewTablePlan {

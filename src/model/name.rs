@@ -242,7 +242,7 @@ impl fmt::Display for TopicName {
 mod tests {
     use super::*;
 
-    /// Later releases and the decommissioning runbook must find the slot under the same name.
+    /// Later releases must find the slot under the same name.
     #[test]
     fn holding_slot_has_a_stable_and_valid_name() {
         let holding = |name: &str| SlotName::new(name).unwrap().holding();

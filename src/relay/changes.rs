@@ -18,6 +18,7 @@
 //! - `status`, `peek`, `adopt` and `undelivered` implement the inspection commands, using `scan`.
 //! - `follow` shows new events for `peek --follow`.
 //! - `skip` skips poison events and obstacles.
+//! - `traces` finds everything that is stored, for a teardown.
 
 mod abandoned;
 mod adopt;
@@ -40,6 +41,7 @@ mod status;
 mod store;
 #[cfg(test)]
 mod tests;
+mod traces;
 mod undelivered;
 mod watch;
 mod writer;
@@ -55,4 +57,5 @@ pub(super) use preflight::ChangePreflight;
 pub(crate) use preflight::{check_changes, diagnose};
 pub(crate) use skip::{ChangeSkipError, ChangeSkipRequest, skip_changes, skip_obstacle};
 pub(crate) use status::ChangeStatus;
+pub(crate) use traces::ChangeTraces;
 pub(super) use undelivered::PositionSnapshot;

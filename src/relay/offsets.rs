@@ -15,6 +15,8 @@ use crate::config::{OffsetStore, Settings};
 use crate::model::Lsn;
 use crate::sink::ReadLimits;
 
+/// The start of the names of the fields that Debezium does not write.
+const OWN_PREFIX: &str = "outboxd_";
 /// The timeout for reading offsets from the brokers.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -134,6 +136,23 @@ pub(super) async fn all_values(config: &Settings, topic: &str) -> Result<StoredO
     Ok(values.unwrap_or_default())
 }
 
+/// Returns the latest values that outboxd has not written. Compaction may have removed them.
+pub(super) async fn values_of_debezium(
+    config: &Settings,
+    topic: &str,
+) -> Result<StoredOffsets, String> {
+    let is_ignored =
+        |value: &[u8]| is_own(&serde_json::from_slice::<Value>(value).unwrap_or_default());
+    let values = read_values(config, topic, None, is_ignored).await?;
+    Ok(values.unwrap_or_default())
+}
+
+/// Returns whether outboxd has written an offset.
+pub(super) fn is_own(offset: &Value) -> bool {
+    let mut fields = offset.as_object().into_iter().flatten();
+    fields.any(|(name, _)| name.starts_with(OWN_PREFIX))
+}
+
 /// Returns the connector's offset in a file.
 pub(super) fn search_file(
     config: &Settings,
@@ -145,7 +164,7 @@ pub(super) fn search_file(
     (offset.transpose()).map_err(|_| format!("the offset in {} is not JSON", path.display()))
 }
 
-type StoredOffsets = HashMap<Vec<u8>, Vec<u8>>;
+pub(super) type StoredOffsets = HashMap<Vec<u8>, Vec<u8>>;
 
 async fn read_topic(
     config: &Settings,

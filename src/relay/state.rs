@@ -5,8 +5,11 @@
 //! - `comment`: the comment of a PostgreSQL publication;
 //! - `table`: a row beside a change log's position;
 //! - `topic`: a key in Kafka Connect's offsets topic.
+//!
+//! `removal` deletes such keys, for a teardown.
 
 pub(super) mod comment;
+pub(super) mod removal;
 pub(super) mod table;
 pub(super) mod topic;
 

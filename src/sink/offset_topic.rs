@@ -14,7 +14,7 @@ use crate::model::finding::Finding;
 ///   therefore fail.
 /// - **A write succeeds only once the broker has acknowledged it.** A write that has failed may
 ///   still take effect later. That is safe, because an older position only causes duplicates.
-/// - **Only [`prepare`](Self::prepare) and [`write`](Self::write) change anything,** because
+/// - **Only [`prepare`](Self::prepare), [`write`](Self::write) and [`delete`](Self::delete) change anything,** because
 ///   commands call the other methods beside a running connector.
 /// - **An error is not final.** The connector keeps using the same value, which must reconnect by
 ///   itself. Each error says how to fix its cause, and is `Transient` if another attempt can help.
@@ -36,6 +36,12 @@ pub(crate) trait OffsetTopic: Send + Sync {
 
     /// Replaces the value, and waits for the acknowledgement.
     async fn write(&self, value: Vec<u8>) -> Result<(), TransactionSetupError>;
+
+    /// Deletes the record, and waits for the acknowledgement.
+    async fn delete(&self) -> Result<(), TransactionSetupError> {
+        let reason = "the sink cannot delete a record".to_owned();
+        Err(TransactionSetupError::Unsupported(reason))
+    }
 
     /// Reports what keeps a readable topic from storing the record, without writing to it.
     async fn check(&self) -> Vec<Finding> {

@@ -23,7 +23,7 @@ use serde_json::Value;
 
 pub(crate) use obstacle::{Continuity, LogGap, Obstacle, Suspicion};
 pub(crate) use position::{
-    IDLE_STORE_INTERVAL, LogOrder, PositionStore, SideRecord, SourcePosition,
+    ConnectorRows, IDLE_STORE_INTERVAL, LogOrder, PositionStore, SideRecord, SourcePosition,
 };
 pub(crate) use snapshot::{EarlierRows, SnapshotRows};
 pub(crate) use stored_tables::{Deletions, OrderColumns, StoredTables};
@@ -253,6 +253,17 @@ pub(crate) trait ChangeSession: Send + Sync {
     /// Returns a record from the store that has the [former offset](Self::former_offset).
     async fn former_record(&self, _record: SideRecord) -> Result<Option<String>> {
         Ok(None)
+    }
+
+    /// Finds the connector's position and these records in each position table that the user can see.
+    async fn connector_rows(&self, _records: &[SideRecord]) -> Result<Vec<ConnectorRows>> {
+        Ok(Vec::new())
+    }
+
+    /// Deletes rows that [`connector_rows`](Self::connector_rows) has found. The session has the claim.
+    async fn delete_rows(&self, rows: &ConnectorRows) -> Result<()> {
+        let message = format!("the rows of {} cannot be deleted", rows.table);
+        Err(DatabaseError::new(ErrorClass::Fatal, message))
     }
 
     /// Returns [`ChangeSource::offset_partition`] as Debezium spells it, if that differs. The offset

@@ -85,6 +85,7 @@ pub use session::publication::{
     remember_external_slot, remember_slot, slot_marking,
 };
 pub(crate) use session::publication::{ignore_deferrable_error, wrap_in_do_block};
+pub(crate) use session::removal::{CommentedPublication, state_removal_sql};
 pub(crate) use session::restored::RestoredRows;
 pub(crate) use session::row_order::OrderFacts;
 pub use session::rows::RowReader;

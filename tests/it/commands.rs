@@ -23,4 +23,5 @@ mod report;
 mod setup;
 pub(crate) mod skip;
 mod status;
+mod teardown;
 mod terminal;

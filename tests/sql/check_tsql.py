@@ -9,7 +9,8 @@ from parsers import find_errors, load
 from templates import collapse_whitespace, find_templates
 
 ROOT = Path(__file__).resolve().parents[2]
-SOURCES = ["source/sqlserver/**/*.rs", "source/sql/**/*.rs", "relay/changes/**/*.rs", "driver/sqlserver/setup.rs"]
+SOURCES = ["source/sqlserver/**/*.rs", "source/sql/**/*.rs", "relay/changes/**/*.rs", "driver/sqlserver/setup.rs",
+           "driver/sqlserver/teardown.rs"]
 KEYWORDS = "ALTER|BEGIN|CREATE|DECLARE|DELETE|DROP|EXEC|GRANT|IF|INSERT|SELECT|SET|UPDATE"
 # The mock's errors for SQL that a test has made invalid on purpose. The parsers must reject it too.
 SYNTAX_ERRORS = {102, 105, 4145}

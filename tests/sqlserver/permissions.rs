@@ -206,6 +206,7 @@ impl DatabaseState {
         let words: Vec<&str> = code.split([' ', '(', ')', ';']).collect();
         for pair in words.windows(2) {
             let permission = match pair[0] {
+                "FROM" if words[0] == "DELETE" => "DELETE",
                 "FROM" | "JOIN" => "SELECT",
                 "INTO" => "INSERT",
                 "UPDATE" => "UPDATE",

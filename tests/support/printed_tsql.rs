@@ -33,6 +33,11 @@ pub(super) fn record(setup: &Setup, subcommand: &[&str], output: &CommandOutput)
                 .filter(|line| !is_command(line) && !is_option(line));
             statement_log::record(&lines.collect::<Vec<_>>().join("\n"), None);
         }
+        ["teardown"] => {
+            let lines = output.stdout.lines();
+            let statements = lines.filter(|line| line.starts_with("    ") && line.ends_with(';'));
+            statements.for_each(|statement| statement_log::record(statement, None));
+        }
         ["status"] => {
             let lines = output.stdout.lines();
             for statement in lines.filter_map(|line| Some(&line[line.find("KILL ")?..])) {

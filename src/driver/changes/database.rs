@@ -4,6 +4,7 @@ use async_trait::async_trait;
 
 use crate::driver::setup::{NewTablePlan, SetupRequest};
 use crate::driver::status::Summary;
+use crate::driver::teardown::Inventory;
 use crate::driver::{CommandError, Output, Takeover};
 use crate::relay::changes::ChangeConfig;
 use crate::source::changes::SourcePosition;
@@ -34,10 +35,8 @@ pub(crate) struct LogDetails {
 pub(crate) trait ChangeDatabase: ChangeConfig {
     fn log_name(&self) -> LogName;
 
-    /// See [`SourceDriver::runbook_variables`](crate::driver::SourceDriver::runbook_variables).
-    fn runbook_variables(&self) -> Vec<(&'static str, String)> {
-        Vec::new()
-    }
+    /// Lists the objects of its setup that a teardown keeps.
+    async fn keep_objects(&self, inventory: &mut Inventory);
 
     /// See [`SourceDriver::set_up`](crate::driver::SourceDriver::set_up).
     async fn set_up(&self, _: &SetupRequest, _: &dyn Output) -> Result<(), CommandError> {

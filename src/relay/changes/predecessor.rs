@@ -42,6 +42,11 @@ impl Name {
     }
 }
 
+/// Returns whether the content of a [`SideRecord::Name`] names this connector.
+pub(super) fn is_own_name(settings: &Settings, text: &str) -> bool {
+    Name::parse(text) == Some(Name::of(settings))
+}
+
 /// What the connector has stored under its former key.
 pub(super) struct FormerState {
     pub(super) position: SourcePosition,
@@ -155,7 +160,7 @@ async fn search_topics(
 
 /// Returns the records for what the connector does. A topic implies its cluster. In a table, the brokers
 /// are part of the key, once by their addresses and once by their cluster's ID.
-async fn name_records(
+pub(super) async fn name_records(
     settings: &Settings,
     source: &dyn ChangeSource,
     session: &mut dyn ChangeSession,

@@ -13,7 +13,7 @@ use crate::config::{OffsetStore, Settings};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, advice};
 use crate::relay::error::{Failure, PreflightError};
-use crate::relay::offsets;
+use crate::relay::offsets::{self, is_own};
 use crate::relay::state::topic::{
     TopicRequest, missing_topic, open_topic, read_former, source_partition,
 };
@@ -21,10 +21,8 @@ use crate::sink::{OffsetTopic, TransactionSetupError};
 use crate::source::advisory::advise;
 use crate::source::changes::{ChangeSession, ChangeSource, IDLE_STORE_INTERVAL, SourcePosition};
 
-/// The start of the names of the fields that Debezium does not write.
-const OWN_PREFIX: &str = "outboxd_";
 /// The field that tells two connectors with the same key apart.
-const LOCATION_FIELD: &str = "outboxd_source";
+pub(super) const LOCATION_FIELD: &str = "outboxd_source";
 
 /// The access to one connector's position. It outlives the sessions.
 #[derive(Clone)]
@@ -419,11 +417,6 @@ fn open_position(
     partition: &Value,
 ) -> Option<Arc<dyn OffsetTopic>> {
     open_topic(settings, name, &json!([settings.name, partition]))
-}
-
-fn is_own(offset: &Value) -> bool {
-    let mut fields = offset.as_object().into_iter().flatten();
-    fields.any(|(name, _)| name.starts_with(OWN_PREFIX))
 }
 
 impl From<Finding> for Failure {

@@ -58,6 +58,31 @@ impl KafkaOffsetTopic {
         })
     }
 
+    /// Writes a value, or a tombstone.
+    async fn store(&self, value: Option<Vec<u8>>) -> Result<()> {
+        let name = &self.topic.name;
+        let explain = |error: rdkafka::error::KafkaError| match error.rdkafka_error_code() {
+            Some(RDKafkaErrorCode::TopicAuthorizationFailed) => self.denial("write to"),
+            Some(RDKafkaErrorCode::MessageSizeTooLarge) => Unsupported(format!(
+                "the position is too large for topic {name}; raise its max.message.bytes and the producer's \
+                 max.request.size"
+            )),
+            _ => Transient(format!(
+                "cannot store the position in topic {name}: {error}"
+            )),
+        };
+
+        let record = ConfigRecord {
+            key: String::from_utf8_lossy(&self.topic.key).into_owned(),
+            value,
+        };
+        match topic_writer::write(&self.login, name, &[record]).await {
+            Ok(_) => Ok(()),
+            Err(TopicWriteError::Setup(error)) => Err(error.into()),
+            Err(TopicWriteError::Client(error)) => Err(explain(error)),
+        }
+    }
+
     async fn probe(&self) -> Result<Vec<Finding>> {
         let name = &self.topic.name;
         if self.read().await?.is_none() {
@@ -105,27 +130,11 @@ impl OffsetTopic for KafkaOffsetTopic {
     }
 
     async fn write(&self, value: Vec<u8>) -> Result<()> {
-        let name = &self.topic.name;
-        let explain = |error: rdkafka::error::KafkaError| match error.rdkafka_error_code() {
-            Some(RDKafkaErrorCode::TopicAuthorizationFailed) => self.denial("write to"),
-            Some(RDKafkaErrorCode::MessageSizeTooLarge) => Unsupported(format!(
-                "the position is too large for topic {name}; raise its max.message.bytes and the producer's \
-                 max.request.size"
-            )),
-            _ => Transient(format!(
-                "cannot store the position in topic {name}: {error}"
-            )),
-        };
+        self.store(Some(value)).await
+    }
 
-        let record = ConfigRecord {
-            key: String::from_utf8_lossy(&self.topic.key).into_owned(),
-            value: Some(value),
-        };
-        match topic_writer::write(&self.login, name, &[record]).await {
-            Ok(_) => Ok(()),
-            Err(TopicWriteError::Setup(error)) => Err(error.into()),
-            Err(TopicWriteError::Client(error)) => Err(explain(error)),
-        }
+    async fn delete(&self) -> Result<()> {
+        self.store(None).await
     }
 
     async fn check(&self) -> Vec<Finding> {

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 
 use super::Result;
 use crate::model::finding::Finding;
-use crate::model::{ErrorClass, Timestamp};
+use crate::model::{ErrorClass, TableName, Timestamp};
 use crate::source::DatabaseError;
 
 /// The interval at which a position that has passed no events is stored, where each write has a
@@ -175,6 +175,13 @@ impl SideRecord {
             Self::Ledger | Self::Closures => None,
         }
     }
+}
+
+/// A connector's rows in one position table.
+pub(crate) struct ConnectorRows {
+    pub(crate) table: TableName,
+    /// The one statement that deletes them, and no other connector's.
+    pub(crate) deletion: String,
 }
 
 /// The durable record of the position up to which a connector's events are delivered (rule R7).

@@ -1,4 +1,4 @@
-//! Container operations: queries, point reads, patches and document creation.
+//! Container operations: queries, point reads, patches, and document creation and deletion.
 
 use std::collections::HashSet;
 
@@ -277,6 +277,24 @@ impl Container {
         match self.account.send(OPERATION, &request).boxed().await? {
             (ResponseClass::Success, response) => Ok(Some(response.etag.unwrap_or_default())),
             (ResponseClass::Conflict, _) => Ok(None),
+            (_, response) => Err(response.to_error(OPERATION)),
+        }
+    }
+
+    /// Deletes a document if its ETag still matches. Returns `false` if it has changed.
+    pub(super) async fn delete(
+        &self,
+        id: &str,
+        key: &PartitionKey,
+        etag: &str,
+    ) -> Result<bool, CosmosError> {
+        const OPERATION: &str = "deleting a document";
+        let request = CosmosRequest::new("DELETE", "docs", &self.document_link(id))
+            .with_partition_key(key)
+            .with_header("if-match", etag);
+        match self.account.send(OPERATION, &request).boxed().await? {
+            (ResponseClass::Success | ResponseClass::NotFound, _) => Ok(true),
+            (ResponseClass::Conflict, _) => Ok(false),
             (_, response) => Err(response.to_error(OPERATION)),
         }
     }

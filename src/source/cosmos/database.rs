@@ -8,7 +8,7 @@ use super::conformity::ConformityWatch;
 use super::exclusions::Exclusions;
 use super::expiry::ExpiryWarnings;
 use super::lease::AutoRenewedLease;
-use super::lease_document::LeaseDocument;
+use super::lease_document::{FreeLease, LeaseDocument};
 use super::throughput::ThroughputLimit;
 use super::{
     Account, BacklogStats, CREATED_AT_COLUMN, ClientOptions, Container, CosmosError, CosmosOptions,
@@ -291,6 +291,15 @@ impl Database {
             assignment.add_parts([0]);
         }
         Ok(())
+    }
+
+    /// Returns the lease documents that exist and have no holder.
+    pub(crate) async fn free_leases(&self) -> Result<Vec<FreeLease>, CosmosError> {
+        let mut leases = Vec::new();
+        for document in self.lease.documents() {
+            leases.extend(document.find_free().await?);
+        }
+        Ok(leases)
     }
 
     /// Releases the lease so that a standby can take over immediately.

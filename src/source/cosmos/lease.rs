@@ -210,6 +210,11 @@ impl AutoRenewedLease {
         &self.document
     }
 
+    /// Returns the lease's document, and the one at the default location if that is another.
+    pub(super) fn documents(&self) -> impl Iterator<Item = &LeaseDocument> {
+        std::iter::once(&self.document).chain(&self.default_document)
+    }
+
     pub(super) async fn identify(&self, connector: &ConnectorIdentity) {
         let mut lease = self.lease.lock().await;
         lease.holder = format!("{} {connector}", lease.holder);

@@ -28,6 +28,30 @@ pub(super) struct StoredLease {
     pub(super) holder: Option<String>,
 }
 
+/// A lease document that no instance held when it was read.
+pub(crate) struct FreeLease {
+    document: LeaseDocument,
+    etag: String,
+}
+
+impl FreeLease {
+    pub(crate) fn id(&self) -> &str {
+        &self.document.id
+    }
+
+    /// Deletes the document, unless an instance has acquired the lease since.
+    pub(crate) async fn delete(self) -> Result<(), CosmosError> {
+        let LeaseDocument {
+            container, key, id, ..
+        } = &self.document;
+        if container.delete(id, key, &self.etag).await? {
+            return Ok(());
+        }
+        let reason = "an instance has just acquired the lease";
+        Err(CosmosError::Unusable(reason.to_owned()))
+    }
+}
+
 impl LeaseDocument {
     /// Describes the lease with this name. It has a logical partition of its own.
     pub(super) fn new(container: &Container, paths: &KeyPaths, name: &str) -> Self {
@@ -72,6 +96,15 @@ impl LeaseDocument {
     /// Returns the instance that holds the lease, if any.
     pub(super) async fn holder(&self) -> Result<Option<String>, CosmosError> {
         Ok(self.read().await?.and_then(|lease| lease.holder))
+    }
+
+    /// Returns the lease if it exists and has no holder.
+    pub(super) async fn find_free(&self) -> Result<Option<FreeLease>, CosmosError> {
+        let lease = self.read().await?.filter(|lease| lease.holder.is_none());
+        Ok(lease.map(|lease| FreeLease {
+            document: self.clone(),
+            etag: lease.etag,
+        }))
     }
 
     /// Expiry uses the server's clock: `_ts` records the holder's last write.

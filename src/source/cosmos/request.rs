@@ -92,7 +92,7 @@ impl CosmosRequest {
     pub(super) fn kind(&self) -> RequestKind {
         match (self.method, self.resource_type) {
             _ if self.range.is_some() => RequestKind::Query,
-            ("POST" | "PATCH", "docs") => RequestKind::Write,
+            ("POST" | "PATCH" | "DELETE", "docs") => RequestKind::Write,
             _ => RequestKind::Read,
         }
     }

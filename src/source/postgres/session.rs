@@ -14,6 +14,7 @@
 //! - `publication` creates and changes them, and `ownership` does so as the connector's role.
 //! - `state` reads the comments that hold connectors' state, and `wait_marker` records a wait for a table.
 //! - `addition` adds tables at an exact point, and `publication_start` finds where one began.
+//! - `removal` takes a slot's state out of a comment, and lists the other objects for a teardown.
 //!
 //! The catalog:
 //!
@@ -55,6 +56,7 @@ pub(super) mod ownership;
 pub(super) mod pages;
 pub(super) mod publication;
 pub(super) mod publication_start;
+pub(super) mod removal;
 pub(super) mod restored;
 pub(super) mod row_order;
 pub(super) mod row_security;

@@ -157,7 +157,7 @@ fn outboxd() -> Command {
 type CommandCase = (&'static str, &'static str, &'static [i32], &'static str);
 
 /// The cases, ordered so that the event is pending before `run` and delivered after it.
-const CASES: [CommandCase; 16] = [
+const CASES: [CommandCase; 17] = [
     // The table behind the change table has a mark, so init asks where to start.
     ("init", "", &[0, 3], "outboxd run"),
     ("setup", "", &[0], "--"),
@@ -172,6 +172,7 @@ const CASES: [CommandCase; 16] = [
     ("audit", "--all", &[0], ""),
     ("find", "$ID", &[0], "offset 0"),
     ("replay", "--id $ID", &[0], "$ID"),
+    ("teardown", "", &[0], "would keep: the outbox"),
     ("gaps", "", &[0], "No gap is open"),
     ("dead", "", &[0], "no dead rows"),
     (

@@ -107,6 +107,12 @@ const WAL_CASES: &[FootprintCase] = &[
     ("audit --all --send", 0, &[]),
     ("replay --all", 0, &[]),
     ("replay --all --apply", 0, &[]),
+    ("teardown", 0, &[]),
+    (
+        "teardown --apply",
+        0,
+        &["comment $N", "slot $N", "position $N"],
+    ),
 ];
 
 const POLLING_CASES: &[FootprintCase] = &[
@@ -129,6 +135,9 @@ const POLLING_CASES: &[FootprintCase] = &[
     ("audit --all", 1, &[]),
     ("replay --all --apply", 0, &[]),
     ("dead retry --all", 0, &["marks dead"]),
+    ("teardown", 0, &[]),
+    ("teardown --apply", 3, &[]),
+    ("teardown --apply --discard-pending", 0, &["triggers"]),
 ];
 
 struct Harness {

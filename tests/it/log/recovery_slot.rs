@@ -9,7 +9,6 @@ use crate::support::database::{OUTBOX_DDL, TestDatabase, connect, execute};
 use crate::support::eventually;
 use crate::support::outboxd::{CommandOutput, Outboxd, Setup, State};
 use crate::support::proxy::{Fault, Proxy};
-use crate::support::runbook::RunbookRunner;
 use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services, postgres_version};
 use crate::support::worker::{WorkerSetup, example_connector};
 
@@ -155,9 +154,9 @@ async fn dropped_recovery_slot_is_not_created_again() {
     let setup = lose_slot(&database).await;
     assert_refused(&setup, "holds every event");
 
-    let runbook = RunbookRunner::open("decommission", &database, &setup);
-    let teardown = runbook.command_with("pg_drop_replication_slot").output();
-    CommandOutput::from_output(teardown.unwrap()).assert_exit(0, &[]);
+    let drop_all = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
+                    WHERE database = current_database()";
+    database.execute(drop_all).await;
     assert_refused(&setup, "is missing too");
     assert_eq!(slots(&database).await, None);
 
@@ -171,10 +170,9 @@ async fn dropped_recovery_slot_is_not_created_again() {
     drop_slot(&database, &database.name).await;
     assert_refused(&setup, "holds every event");
 
-    for step in ["pg_drop_replication_slot", "COMMENT ON"] {
-        let output = runbook.command_with(step).output();
-        CommandOutput::from_output(output.unwrap()).assert_exit(0, &[]);
-    }
+    let teardown = setup.run_command("teardown", &["--apply", "--discard-pending"]);
+    teardown.assert_exit(0, &[]);
+    assert_eq!(slots(&database).await, None);
     let comment = "SELECT obj_description(oid) FROM pg_publication";
     assert_eq!(database.query_text(comment).await, None);
 }

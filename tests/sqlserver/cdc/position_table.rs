@@ -11,6 +11,7 @@ const SELECT_WITH_RECORD: &str = "SELECT connector, table_id, commit_lsn FROM [d
 const INSERT_POSITION: &str = "INSERT INTO [dbo].[outboxd_position] (connector, table_id, commit_lsn) VALUES (@P1, @P2, CONVERT(binary(10), @P3, 1))";
 const UPDATE_POSITION: &str = "UPDATE [dbo].[outboxd_position] SET commit_lsn = CONVERT(binary(10), @P3, 1), stored_at = SYSUTCDATETIME(), committed_at = (SELECT TOP (1) DATEADD(minute, DATEDIFF(minute, GETDATE(), GETUTCDATE()), tran_end_time) FROM cdc.lsn_time_mapping WHERE start_lsn <= CONVERT(binary(10), @P3, 1) ORDER BY start_lsn DESC) WHERE connector = @P1 AND commit_lsn = CONVERT(binary(10), @P2, 1); SELECT @@ROWCOUNT";
 const WRITE_RECORD: &str = "UPDATE [dbo].[outboxd_position] WITH (TABLOCKX) SET connector = @key + SUBSTRING(@text, CAST(table_id AS bigint) * 160 + 1, 160), stored_at = SYSUTCDATETIME() WHERE connector LIKE @key + N'%'; DECLARE @n int = @@ROWCOUNT; WHILE @n * 160 <= LEN(@text) BEGIN INSERT INTO [dbo].[outboxd_position] (connector, table_id, commit_lsn) VALUES (@key + SUBSTRING(@text, @n * 160 + 1, 160), @n, 0x00); SET @n = @n + 1; END";
+const DELETE_ROWS: &str = "DELETE FROM [dbo].[outboxd_position] WHERE connector = N'";
 const PIECE_LENGTH: usize = 160;
 
 #[derive(Clone, Copy)]
@@ -57,6 +58,10 @@ pub(super) fn execute(cdc: &mut CdcState, sql: &str, values: &[Value]) -> Statem
         );
     }
 
+    if let Some(condition) = sql.strip_prefix(DELETE_ROWS) {
+        return delete_rows(cdc, condition);
+    }
+
     // Release 0.1.4 has no cast.
     let statement = recognise(&sql.replace("table_id * ", "CAST(table_id AS bigint) * "))?;
     let Some(positions) = &mut cdc.positions else {
@@ -95,6 +100,21 @@ pub(super) fn execute(cdc: &mut CdcState, sql: &str, values: &[Value]) -> Statem
             update_position(cdc, values)
         }
     }))
+}
+
+/// Runs the deletion, given the text from the connector's name on.
+fn delete_rows(cdc: &mut CdcState, condition: &str) -> StatementResult {
+    let mut parts = condition.strip_suffix(';')?.split(" OR connector LIKE N'");
+    let connector = parts.next()?.strip_suffix('\'')?.replace("''", "'");
+    let Some(positions) = &mut cdc.positions else {
+        return Some(Err(INVALID_OBJECT_NAME));
+    };
+
+    positions.retain(|(name, _), _| *name != connector);
+    for pattern in parts {
+        cdc.records.remove(pattern.strip_suffix("%'")?);
+    }
+    Some(Ok(Vec::new()))
 }
 
 fn list_tables(cdc: &CdcState) -> Vec<ResultSet> {

@@ -12,6 +12,7 @@
 mod decisions;
 mod merge;
 mod records;
+mod removal;
 mod state;
 mod topic;
 mod update;

@@ -16,7 +16,7 @@ use super::source::BinlogSource;
 use crate::model::finding::Finding;
 use crate::model::{TableName, advice, sql};
 use crate::source::changes::{
-    IDLE_STORE_INTERVAL, PositionStore, Result, SideRecord, SourcePosition,
+    ConnectorRows, IDLE_STORE_INTERVAL, PositionStore, Result, SideRecord, SourcePosition,
 };
 use crate::source::mysql::connection::{Connection, literal, quote_table};
 use crate::source::mysql::error::MySqlError;
@@ -260,21 +260,64 @@ async fn find_latest(
     connection: &Connection,
     keys: &RowKeys,
 ) -> Result<Option<(TableName, String)>> {
-    let sql = format!(
-        "SELECT table_schema, table_name FROM information_schema.columns WHERE column_name = '{OFFSET}'"
-    );
     let mut latest = None;
-    for row in connection.query(&sql).await? {
-        let [schema, name] = [0, 1].map(|index| row.text(index).unwrap_or_default().to_owned());
-        let table = TableName { schema, name };
-        let row = match select(connection, &table, &keys.position()).await {
-            // The table has just been dropped, or has the column by coincidence.
-            Err(error) if matches!(error.code(), Some(1049 | 1146 | UNKNOWN_COLUMN)) => None,
-            result => result?,
-        };
+    for table in visible_tables(connection).await? {
+        let row = select_if_usable(connection, &table, &keys.position()).await?;
         latest = latest.max(row.map(|row| (row, table)));
     }
     Ok(latest.map(|((_, text), table)| (table, text)))
+}
+
+/// Returns the connector's position and these records, in each visible table that has any of them.
+pub(super) async fn find_rows(
+    connection: &Connection,
+    source: &BinlogSource,
+    records: &[SideRecord],
+) -> Result<Vec<ConnectorRows>> {
+    let own = RowKeys::new(source);
+    let mut keys = vec![own.position()];
+    keys.extend(records.iter().map(|record| own.record(*record)));
+    let list = keys.join("), (");
+
+    let mut found = Vec::new();
+    for table in visible_tables(connection).await? {
+        let mut has_row = false;
+        for key in &keys {
+            has_row |= select_if_usable(connection, &table, key).await?.is_some();
+        }
+        if has_row {
+            let deletion = format!(
+                "DELETE FROM {} WHERE (connector, topic_prefix) IN (({list}));",
+                quote_table(&table)
+            );
+            found.push(ConnectorRows { table, deletion });
+        }
+    }
+    Ok(found)
+}
+
+async fn visible_tables(connection: &Connection) -> Result<Vec<TableName>> {
+    let sql = format!(
+        "SELECT table_schema, table_name FROM information_schema.columns WHERE column_name = '{OFFSET}'"
+    );
+    let rows = connection.query(&sql).await?;
+    let tables = rows.iter().map(|row| {
+        let [schema, name] = [0, 1].map(|index| row.text(index).unwrap_or_default().to_owned());
+        TableName { schema, name }
+    });
+    Ok(tables.collect())
+}
+
+/// Like [`select`], for a table that may just have been dropped, or have the column by coincidence.
+async fn select_if_usable(
+    connection: &Connection,
+    table: &TableName,
+    key: &str,
+) -> Result<Option<(String, String)>> {
+    match select(connection, table, key).await {
+        Err(error) if matches!(error.code(), Some(1049 | 1146 | UNKNOWN_COLUMN)) => Ok(None),
+        result => Ok(result?),
+    }
 }
 
 /// Returns the time at which a row was stored, and its text.

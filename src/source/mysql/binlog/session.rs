@@ -29,8 +29,8 @@ use crate::model::{
 use crate::source::DatabaseError;
 use crate::source::advisory::advise;
 use crate::source::changes::{
-    ChangeBatch, ChangeContext, ChangeSession, Continuity, LogInspection, PendingCount,
-    PositionStore, Result, SideRecord, SourcePosition,
+    ChangeBatch, ChangeContext, ChangeSession, ConnectorRows, Continuity, LogInspection,
+    PendingCount, PositionStore, Result, SideRecord, SourcePosition,
 };
 use crate::source::mysql::catalog;
 use crate::source::mysql::connection::Connection;
@@ -210,6 +210,15 @@ impl ChangeSession for BinlogSession {
 
     async fn former_record(&self, record: SideRecord) -> Result<Option<String>> {
         position_table::find_record(&self.connection, &self.source, record).await
+    }
+
+    async fn connector_rows(&self, records: &[SideRecord]) -> Result<Vec<ConnectorRows>> {
+        position_table::find_rows(&self.connection, &self.source, records).await
+    }
+
+    async fn delete_rows(&self, rows: &ConnectorRows) -> Result<()> {
+        self.connection.execute(&rows.deletion).await?;
+        Ok(())
     }
 
     async fn check_position(

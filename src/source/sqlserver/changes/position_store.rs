@@ -6,13 +6,14 @@
 
 use async_trait::async_trait;
 
-use super::record_rows::DETAILS;
+use super::record_rows::{DETAILS, deletion_sql};
 use super::{
     ChangeTableSession, LogPosition, ResumePoint, StoredPosition, access_findings, findings,
 };
 use crate::model::TableName;
 use crate::model::finding::Finding;
-use crate::source::changes::{PositionStore, Result, SideRecord, SourcePosition};
+use crate::source::changes::{ConnectorRows, PositionStore, Result, SideRecord, SourcePosition};
+use crate::source::sqlserver::SqlServerError;
 
 impl ChangeTableSession {
     /// Returns whether the last load has found the connector in the position table.
@@ -97,6 +98,36 @@ impl ChangeTableSession {
             found.extend(stored.and_then(|stored| Some((table, stored.resume_point()?))));
         }
         Ok(found.into_iter().max_by_key(|(_, point)| point.lsn))
+    }
+
+    /// Returns the connector's position and these records, in each readable table that has any of them.
+    pub(super) async fn find_rows(&self, records: &[SideRecord]) -> Result<Vec<ConnectorRows>> {
+        let connector = &self.source.connector;
+        let mut keys = vec![(connector.clone(), DETAILS)];
+        keys.extend(
+            records
+                .iter()
+                .map(|record| (self.owner_of(*record), record.name())),
+        );
+
+        let mut found = Vec::new();
+        for table in self.log.position_tables().await? {
+            let mut has_row = false;
+            for (owner, record) in &keys {
+                has_row |= match self.log.stored_rows(&table, owner, record).await {
+                    // The record is damaged.
+                    Err(SqlServerError::Unusable(_)) => true,
+                    stored => stored?.is_some_and(|stored| {
+                        stored.record.is_some() || !stored.positions.is_empty()
+                    }),
+                };
+            }
+            if has_row {
+                let deletion = deletion_sql(&table, connector, &keys);
+                found.push(ConnectorRows { table, deletion });
+            }
+        }
+        Ok(found)
     }
 
     pub(super) async fn read_record_in(

@@ -15,7 +15,7 @@ use openssl::sha::sha256;
 use super::position_table::{READING, STORING, update_sql};
 use super::{ChangeLog, LogPosition, ResumePoint, StoredPosition, TextRow};
 use crate::model::{RelationId, TableName};
-use crate::source::sqlserver::{SqlServerError, quoted, row_to_text};
+use crate::source::sqlserver::{SqlServerError, literal, quoted, row_to_text};
 
 /// The name of the record with the [details](ResumePoint::to_details) of the position.
 pub(super) const DETAILS: &str = "position";
@@ -62,6 +62,23 @@ fn write_sql(table: &TableName, key: &str, text: &str) -> String {
          INSERT INTO {table} (connector, table_id, commit_lsn) VALUES ({key} + SUBSTRING({text}, @n * {PIECE_LENGTH} + 1, {PIECE_LENGTH}), @n, 0x00); \
          SET @n = @n + 1; END"
     )
+}
+
+/// Returns the statement that deletes a connector's positions, and the records with these owners and names.
+pub(super) fn deletion_sql(
+    table: &TableName,
+    connector: &str,
+    records: &[(String, &str)],
+) -> String {
+    let mut sql = format!(
+        "DELETE FROM {} WHERE connector = {}",
+        quoted(table),
+        literal(connector)
+    );
+    for (owner, record) in records {
+        sql += &format!(" OR connector LIKE N'{}%'", record_key(owner, record));
+    }
+    sql + ";"
 }
 
 impl ChangeLog {
@@ -153,7 +170,7 @@ mod tests {
     use super::*;
     use crate::source::changes::SideRecord;
 
-    /// The key is stored, and the manual computes it in T-SQL.
+    /// The key is stored.
     #[test]
     fn key_has_the_hash_of_the_name_in_utf16_and_leaves_room_for_a_piece() {
         assert_eq!(

@@ -17,8 +17,8 @@ use crate::model::{CaptureView, ErrorClass, Problem, Timestamp, scale_interval};
 use crate::source::DatabaseError;
 use crate::source::advisory::Advisory;
 use crate::source::changes::{
-    Change, ChangeBatch, ChangeContext, ChangeSession, Continuity, LogInspection, PendingCount,
-    PositionStore, Result, SideRecord, SourcePosition,
+    Change, ChangeBatch, ChangeContext, ChangeSession, ConnectorRows, Continuity, LogInspection,
+    PendingCount, PositionStore, Result, SideRecord, SourcePosition,
 };
 use crate::source::table::FetchSize;
 
@@ -193,6 +193,19 @@ impl ChangeSession for ChangeTableSession {
             Some((table, _)) => self.read_record_in(&table, record).await,
             None => Ok(None),
         }
+    }
+
+    async fn connector_rows(&self, records: &[SideRecord]) -> Result<Vec<ConnectorRows>> {
+        self.find_rows(records).await
+    }
+
+    async fn delete_rows(&self, rows: &ConnectorRows) -> Result<()> {
+        let operation = "deleting the stored position";
+        self.log
+            .session
+            .query(operation, &rows.deletion, &[])
+            .await?;
+        Ok(())
     }
 
     fn debezium_partition(&self) -> Option<Vec<(&'static str, String)>> {

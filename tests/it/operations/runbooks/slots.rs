@@ -214,32 +214,28 @@ async fn two_relays_runbook_stops_other_instance() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn decommission_runbook_removes_slot_publication_and_role() {
+async fn decommission_runbook_removes_every_slot() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let role = format!("{}_role", database.name);
-    database
-        .execute(&format!(
-            "CREATE ROLE {role} SUPERUSER LOGIN PASSWORD 'S3cr3t'"
-        ))
-        .await;
-    let mut setup = setup(&database);
-    setup.set("database.user", &role);
-    setup.set("database.password", "S3cr3t");
+    let setup = setup(&database);
     let mut outboxd = setup.start().await;
     let mut runbook = RunbookRunner::open("decommission", &database, &setup);
     runbook.set_instance(&outboxd).await;
     runbook.run_next("outboxd status");
     runbook.run_next("kill -TERM");
     assert_eq!(outboxd.wait_for_exit().await, 0);
+    database.wait_until_slot_is_free().await;
+    runbook.run_next("outboxd teardown");
+
     let holding_slot = holding_slot_of(&database, &database.name).await;
     let create = format!("SELECT pg_create_logical_replication_slot('{holding_slot}', 'pgoutput')");
     database.execute(&create).await;
-    runbook.run_next("pg_drop_replication_slot");
-    runbook.run_next("DROP PUBLICATION");
-    runbook.run_next("COMMENT ON");
-    runbook.run_next("DROP ROLE");
-    let roles = format!("SELECT count(*)::text FROM pg_roles WHERE rolname = '{role}'");
-    assert_eq!(database.query_text(&roles).await.as_deref(), Some("0"));
-    runbook.run_next_until("count(*)", &["0\n"]);
+    runbook.assert_each_line_fails("--apply");
+    let discard = setup.run_command("teardown", &["--apply", "--discard-pending"]);
+    discard.assert_exit(0, &["holds a position"]);
+
+    runbook.run_next("--apply");
+    let slots =
+        "SELECT count(*)::text FROM pg_replication_slots WHERE database = current_database()";
+    assert_eq!(database.query_text(slots).await.as_deref(), Some("0"));
     runbook.assert_finished();
 }

@@ -270,6 +270,36 @@ impl StateTopic<'_> {
         self.record(self.name(), STATE, false)
     }
 
+    pub(super) fn state_key(&self) -> Value {
+        self.key(STATE, false)
+    }
+
+    /// Returns whether a record is a slot's state or amendment on this very server. One from another
+    /// system may be that of a namesake which still runs.
+    pub(super) fn is_record_of(&self, slot: &SlotName, key: &[u8], value: &[u8]) -> bool {
+        let Ok((_, partition)) = serde_json::from_slice::<(String, Value)>(key) else {
+            return false;
+        };
+        let has_key = |kind: &str| {
+            record_key(kind, slot.as_str(), &partition)
+                .to_string()
+                .as_bytes()
+                == key
+        };
+        let system = partition.get("system").and_then(Value::as_str);
+        if !(has_key(STATE) || has_key(AMENDMENT)) || system != Some(self.server.system.as_str()) {
+            return false;
+        }
+
+        let entry = Entry::parse(&String::from_utf8_lossy(value), slot);
+        match self.subject_of(&partition, &entry) {
+            Subject::ThisDatabase => true,
+            // A damaged value names no connector.
+            Subject::PossibleClone => entry.connector.is_empty(),
+            Subject::OtherDatabase => false,
+        }
+    }
+
     fn name(&self) -> &str {
         self.config.offsets.position_topic()
     }

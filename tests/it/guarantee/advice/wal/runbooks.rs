@@ -1,8 +1,8 @@
-//! The steps of runbooks that drop a slot, a publication or a role, or that replace the outbox.
+//! The steps of runbooks that replace a slot or the outbox.
 //!
 //! `operations::runbooks` runs each runbook from start to end.
 
-use super::{administer, deployment_after};
+use super::deployment_after;
 use crate::guarantee::advice::Step;
 use crate::guarantee::deployment::{Deployment, OUTBOX};
 use crate::support::runbook::RunbookRunner;
@@ -28,35 +28,6 @@ async fn lost_slot_runbook_keeps_an_intact_slot() {
 
     let resume = block(&open("slot-lost", &deployment), "--resume");
     deployment.follow([Step::Stop, resume, Step::Start]).await;
-    deployment.assert_unharmed().await;
-}
-
-/// The retired connector has shared the publication, and has used either role.
-#[tokio::test(flavor = "multi_thread")]
-async fn decommission_runbook_spares_what_others_use() {
-    let mut deployment = deployment_after("").await;
-    deployment.start().await;
-
-    let name = deployment.source.name().to_owned();
-    let file = deployment.relay.setup.connector.clone();
-    for role in [format!("{name}_app"), name.clone()] {
-        let create_slot = "SELECT pg_create_logical_replication_slot('$N_retired', 'pgoutput')";
-        administer(&deployment, create_slot).await;
-        deployment.set("slot.name", &format!("{name}_retired"));
-        deployment.set("database.user", &role);
-        let runbook = open("decommission", &deployment);
-        deployment.relay.setup.connector = file.clone();
-
-        let steps = [
-            "pg_drop_replication_slot",
-            "DROP PUBLICATION",
-            "COMMENT ON",
-            "DROP ROLE",
-        ];
-        deployment
-            .follow(steps.map(|fragment| block(&runbook, fragment)))
-            .await;
-    }
     deployment.assert_unharmed().await;
 }
 

@@ -1,0 +1,189 @@
+//! Finds and deletes a connector's records in Kafka Connect's offsets topics.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::time::timeout;
+
+use crate::config::{OffsetStore, Settings};
+use crate::relay::delivery::exactly_once::{Guarantee, is_own_position};
+use crate::relay::offsets::{self, StoredOffsets};
+use crate::sink::{OffsetTopic, PositionTopic, TransactionSetupError};
+
+/// The time allowed for a topic that is not the connector's store. There may be no broker at all.
+const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What the offsets topics have of a connector.
+#[derive(Default)]
+pub(crate) struct TopicSearch {
+    pub(crate) found: Vec<OwnRecords>,
+    pub(crate) offsets: Vec<ForeignOffset>,
+    pub(crate) unread: Vec<UnreadTopic>,
+}
+
+/// The records in one topic that only outboxd has written, and only for this connector.
+pub(crate) struct OwnRecords {
+    pub(crate) topic: String,
+    records: Vec<Arc<dyn OffsetTopic>>,
+}
+
+/// A record under the connector's key that is not only outboxd's.
+pub(crate) struct ForeignOffset {
+    pub(crate) topic: String,
+    /// Whether the topic still shows that Debezium has written under this key.
+    pub(crate) is_debeziums: bool,
+}
+
+pub(crate) struct UnreadTopic {
+    pub(crate) topic: String,
+    pub(crate) reason: String,
+    /// Whether the connector keeps its state there.
+    pub(crate) is_store: bool,
+}
+
+/// What a search looks for.
+pub(in crate::relay) struct RecordQuery<'w> {
+    /// If the configured topic is the connector's store, the keys that reveal its former topics.
+    pub(in crate::relay) store_keys: Option<Vec<Value>>,
+    /// The keys that Debezium would use too.
+    pub(in crate::relay) offset_keys: Vec<Vec<u8>>,
+    /// Returns the connector's keys among a topic's latest values, in the order of their deletion.
+    pub(in crate::relay) select: &'w dyn Fn(&StoredOffsets) -> Vec<Vec<u8>>,
+}
+
+impl OwnRecords {
+    pub(crate) async fn delete(self) -> Result<(), TransactionSetupError> {
+        for record in &self.records {
+            record.delete().await?;
+        }
+        Ok(())
+    }
+}
+
+impl TopicSearch {
+    /// Searches for the position of exactly-once delivery, for a connector that stores nothing else.
+    pub(crate) async fn for_guarantee(settings: &Settings, guarantee: &Guarantee) -> Self {
+        let select = |values: &StoredOffsets| Vec::from_iter(own_position(guarantee, values));
+        let wanted = RecordQuery {
+            store_keys: None,
+            offset_keys: vec![guarantee.topic.key.clone()],
+            select: &select,
+        };
+        Self::run(settings, &wanted).await
+    }
+
+    /// Searches the topics in which a first start would look.
+    pub(in crate::relay) async fn run(settings: &Settings, wanted: &RecordQuery<'_>) -> Self {
+        let own = settings.offsets.position_topic();
+        let mut search = Self::default();
+        let is_store = wanted.store_keys.is_some();
+        Box::pin(search.add_topic(settings, own, is_store, wanted)).await;
+        if !search.unread.is_empty() {
+            return search;
+        }
+
+        let mut formers = Vec::new();
+        if let OffsetStore::Topic(name) = &settings.worker_offsets {
+            formers.push(name.clone());
+        }
+        if let Some(keys) = wanted.store_keys.clone() {
+            let is_wanted = move |key: &[u8]| {
+                let key: Value = serde_json::from_slice(key).unwrap_or_default();
+                keys.iter().any(|wanted| wanted.get(0) == key.get(0))
+            };
+            match Box::pin(offsets::search_other_topics(settings, is_wanted)).await {
+                Ok(found) => formers.extend(found.into_iter().map(|(topic, _)| topic)),
+                Err(error) => tracing::warn!("Cannot search the former offsets topics: {error}"),
+            }
+        }
+
+        formers.sort_unstable();
+        formers.dedup();
+        for topic in formers.iter().filter(|topic| topic.as_str() != own) {
+            Box::pin(search.add_topic(settings, topic, false, wanted)).await;
+        }
+        search
+    }
+
+    async fn add_topic(
+        &mut self,
+        settings: &Settings,
+        topic: &str,
+        is_store: bool,
+        wanted: &RecordQuery<'_>,
+    ) {
+        let read = Box::pin(read_topic(settings, topic, wanted));
+        let content = if is_store {
+            read.await
+        } else {
+            let content = timeout(OPTIONAL_TIMEOUT, read).await;
+            content.unwrap_or_else(|_| Err("the brokers do not answer".to_owned()))
+        };
+
+        let (keys, offset) = match content {
+            Ok(content) => content,
+            Err(reason) => {
+                let topic = topic.to_owned();
+                self.unread.push(UnreadTopic {
+                    topic,
+                    reason,
+                    is_store,
+                });
+                return;
+            }
+        };
+        self.offsets.extend(offset);
+
+        let open = |key| {
+            let name = topic.to_owned();
+            let client = settings.offsets_client(topic);
+            client.offset_topic(PositionTopic { name, key })
+        };
+        let records = Vec::from_iter(keys.into_iter().filter_map(open));
+        if !records.is_empty() {
+            let topic = topic.to_owned();
+            self.found.push(OwnRecords { topic, records });
+        }
+    }
+}
+
+/// Returns the keys to delete, and the offset that stays.
+async fn read_topic(
+    settings: &Settings,
+    topic: &str,
+    wanted: &RecordQuery<'_>,
+) -> Result<(Vec<Vec<u8>>, Option<ForeignOffset>), String> {
+    let values = offsets::all_values(settings, topic).await?;
+    let mut keys = (wanted.select)(&values);
+
+    let present = wanted.offset_keys.iter();
+    let present = Vec::from_iter(present.filter(|key| values.contains_key(*key)));
+    if present.is_empty() {
+        return Ok((keys, None));
+    }
+
+    // outboxd replaces Debezium's offset with one that Debezium can still resume from.
+    let of_debezium = offsets::values_of_debezium(settings, topic).await?;
+    let is_debeziums = present.iter().any(|key| of_debezium.contains_key(*key));
+    if is_debeziums {
+        keys.retain(|key| !present.contains(&key));
+    }
+
+    let stays = present.iter().any(|key| !keys.contains(*key));
+    let offset = stays.then(|| ForeignOffset {
+        topic: topic.to_owned(),
+        is_debeziums,
+    });
+    Ok((keys, offset))
+}
+
+/// Returns the key of the exactly-once position, if this connector has written the latest one.
+pub(in crate::relay) fn own_position(
+    guarantee: &Guarantee,
+    values: &StoredOffsets,
+) -> Option<Vec<u8>> {
+    let key = &guarantee.topic.key;
+    let value = values.get(key)?;
+    (is_own_position(value) && !guarantee.writer.is_foreign(value)).then(|| key.clone())
+}
