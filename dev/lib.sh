@@ -33,6 +33,10 @@ PIKA_VERSION=1.5.2
 # Patroni and its PostgreSQL driver.
 PATRONI_VERSION=4.1.6
 PSYCOPG_VERSION=2.9.13
+# The libraries that the code in docs/develop uses. Those of Go and .NET are listed in tests/snippets.
+SPRING_PACKAGES=(org.springframework.boot:spring-boot-starter-{jdbc,jackson}:4.2.0 org.postgresql:postgresql:42.7.15)
+NODE_PG_VERSION=8.23.1
+DJANGO_PACKAGES=(django==5.2.20 'psycopg[binary]==3.3.9' pytest==9.2.0 pytest-django==4.14.0 "confluent-kafka==$CONFLUENT_KAFKA_VERSION")
 # dev/install has the checksums of these six.
 NEXTEST_VERSION=0.9.132
 RABBITMQ_VERSION=4.2.5
@@ -73,6 +77,9 @@ REGISTRY="$CACHE/apicurio-registry-$APICURIO_VERSION"
 AVRO_PLUGINS="$CACHE/apicurio-converter-$APICURIO_VERSION"
 AVRO_CLIENT="$CACHE/confluent-kafka-$CONFLUENT_KAFKA_VERSION"
 CONNECT_CLIENT="$CACHE/kafka-connect-py-$KAFKA_CONNECT_PY_VERSION"
+SNIPPETS_SPRING="$CACHE/snippets-spring-$(cksum <<<"${SPRING_PACKAGES[*]}" | cut -d ' ' -f 1)"
+SNIPPETS_NODE="$CACHE/snippets-node-$NODE_PG_VERSION"
+SNIPPETS_PYTHON="$CACHE/snippets-python-$(cksum <<<"${DJANGO_PACKAGES[*]}" | cut -d ' ' -f 1)"
 NEXTEST="$CACHE/nextest-$NEXTEST_VERSION"
 MUTANTS="$CACHE/mutants-$MUTANTS_VERSION"
 DENY="$CACHE/deny-$DENY_VERSION"
@@ -157,16 +164,34 @@ llvm_tool() { command -v "$(rustc --print target-libdir)/../bin/$1" || command -
 
 java_build() { stat -Lc %Y-%s "$(command -v java)"; }
 
-# run_live_tests ENVIRONMENT MODULE: runs a module of tests/live with that Python environment. Builds outboxd
-# unless OUTBOXD_TEST_BINARY names the binary to test.
-run_live_tests() {
+# use_required_go GO_MOD: puts the Go of that file first in the PATH. Go switches by itself only since 1.21, and
+# Debian 12 has 1.19.
+use_required_go() {
+  local version toolchain
+  version="$(sed -n 's/^go //p' "$1")"
+  [[ "$(go env GOVERSION)" != "go$version" ]] || return 0
+  toolchain="golang.org/toolchain@v0.0.1-go$version.linux-$(go env GOARCH)"
+  (cd / && go mod download "$toolchain") || die "Go could not download $toolchain"
+  GOROOT="$(go env GOMODCACHE)/$toolchain"
+  chmod -R +x "$GOROOT/bin" "$GOROOT/pkg/tool"
+  export GOROOT PATH="$GOROOT/bin:$PATH"
+}
+
+# test_binary: prints the full path of OUTBOXD_TEST_BINARY, or else builds outboxd and prints its path.
+test_binary() (
   cd "$DEV/.." || exit
   if [[ -z "${OUTBOXD_TEST_BINARY:-}" ]]; then
-    "$DEV/install" build >&2
-    cargo build --features failpoints --bin outboxd
-    OUTBOXD_TEST_BINARY="${CARGO_TARGET_DIR:-target}/debug/outboxd"
+    "$DEV/install" build >&2 && cargo build --features failpoints --bin outboxd || exit
   fi
-  OUTBOXD_TEST_BINARY="$(realpath "$OUTBOXD_TEST_BINARY")" PYTHONDONTWRITEBYTECODE=1 exec "$1/bin/python" "tests/live/$2.py"
+  realpath -e "${OUTBOXD_TEST_BINARY:-${CARGO_TARGET_DIR:-target}/debug/outboxd}"
+)
+
+# run_live_tests ENVIRONMENT MODULE: runs a module of tests/live with that Python environment, on the test_binary.
+run_live_tests() {
+  local binary
+  binary="$(test_binary)" || exit
+  cd "$DEV/.." || exit
+  OUTBOXD_TEST_BINARY="$binary" PYTHONDONTWRITEBYTECODE=1 exec "$1/bin/python" "tests/live/$2.py"
 }
 
 # run_python_module ENVIRONMENT MODULE ARGUMENT...: replaces the shell, like `exec python -m`. By default, Python would
