@@ -299,15 +299,17 @@ fn definition() -> clap::Command {
 
 /// Parses the command line and runs the command.
 pub fn main() -> ExitCode {
-    let matches = definition().try_get_matches();
-    let arguments = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
+    let parsed = definition().try_get_matches().and_then(|matches| {
+        config_args::local_file::permit_if_read_only(&matches);
+        Cli::from_arg_matches(&matches)
+    });
+    let arguments = match parsed {
         Ok(arguments) => arguments,
         Err(error) => return print_usage(&error).into(),
     };
     terminal::set_verbose(arguments.verbose);
     // Any other first call makes OpenSSL free its state at exit, while detached threads still use it.
     openssl::init();
-    config_args::local_file::permit_if_read_only(&matches);
     let format = arguments.log_format;
     // `run` initialises logging later, from its configuration.
     if !matches!(arguments.command, Command::Run(_))

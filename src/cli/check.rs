@@ -161,7 +161,10 @@ fn report_connector(name: &str, findings: &[Finding], verdict: &CommandVerdict) 
 
     match verdict.tone() {
         Tone::Good => report.verdict = format!("{name} is delivering"),
-        Tone::Warning => report.verdict += "; the running instance has a warning",
+        Tone::Warning => {
+            report.tone = Tone::Warning;
+            report.verdict += "; the running instance has a warning";
+        }
         Tone::Bad => {
             report.tone = Tone::Bad;
             report.verdict += ", but the running instance needs attention now";

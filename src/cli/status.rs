@@ -115,6 +115,14 @@ impl StatusArgs {
                 add_missing_fix(&mut report);
             }
 
+            if let Some(upgrade) = &upgrade {
+                (report.tone, report.verdict) = if upgrade.is_safe {
+                    (Tone::Good, "safe to upgrade".to_owned())
+                } else {
+                    (Tone::Bad, "not safe to upgrade".to_owned())
+                };
+            }
+
             report.print(screen);
             upgrade.iter().for_each(|upgrade| print_line(&upgrade.text));
         } else {

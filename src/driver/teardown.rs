@@ -268,14 +268,11 @@ impl Inventory {
 
 fn describe_failure(failure: &str, remaining: &[Removal], has_removed: bool) -> CommandError {
     let sql = offer_sql(remaining);
+    let message = format!("{failure}; once that is fixed, run this again{sql}");
     if has_removed {
-        CommandError::Failed(format!(
-            "{failure}; once that is fixed, run this again with --discard-pending{sql}"
-        ))
+        CommandError::Failed(message)
     } else {
-        CommandError::Preflight(format!(
-            "{failure}; once that is fixed, run this again{sql}"
-        ))
+        CommandError::Preflight(message)
     }
 }
 

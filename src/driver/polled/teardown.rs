@@ -47,7 +47,7 @@ async fn add_instances(outboxes: &PolledOutboxes, inventory: &mut Inventory) {
                 ));
             }
         }
-        Err(error) => inventory.add_loss(format!("the instances cannot be listed: {error}")),
+        Err(error) => inventory.add_use(format!("it is unknown whether an instance runs: {error}")),
     }
 }
 

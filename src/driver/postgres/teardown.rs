@@ -38,6 +38,9 @@ impl Sessions {
             Ok(own) => (own, admin),
             Err(error) => (admin.ok_or(error)?, None),
         };
+        if let Some(second) = &second {
+            Box::pin(ensure_same_server(&first, second)).await?;
+        }
         Ok(Rc::new(Self { first, second }))
     }
 
@@ -51,6 +54,18 @@ impl Sessions {
             (outcome, _) => outcome,
         }
     }
+}
+
+async fn ensure_same_server(own: &Database, admin: &Database) -> Result<(), CommandError> {
+    let own_start = own.start_time().await.map_err(CommandError::failed)?;
+    if own_start == admin.start_time().await.map_err(CommandError::failed)? {
+        return Ok(());
+    }
+    Err(CommandError::usage(format!(
+        "--as leads to {}, but the connector uses {}; correct the URL's host and port",
+        admin.server(),
+        own.server()
+    )))
 }
 
 async fn connect(
@@ -81,7 +96,7 @@ pub(in crate::driver) async fn keep_role(
     let role = escape_identifier(role);
     inventory.keep(
         what,
-        "the application or another connector may log in with it. If none does:",
+        "the application or another connector may log in with it, or read a publication that it owns. If none does:",
         Some(format!("DROP OWNED BY {role}; DROP ROLE {role};")),
     );
     Ok(())

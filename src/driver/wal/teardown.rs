@@ -58,7 +58,9 @@ impl WalSurvey<'_> {
         let recorded = Box::pin(find_slot_owner(database, &self.store)).await?;
         let recorded = recorded.recorded.map(|(owner, _)| owner);
         let owner = recorded.as_ref().or(state.owner());
-        if let Some(other) = owner.filter(|owner| is_another(owner, config)) {
+        let publications = self.list_publications().await?;
+        let other = owner.filter(|owner| is_another(owner, config)).cloned();
+        if let Some(other) = other.or_else(|| find_other_owner(&publications, name, config)) {
             self.inventory.add_use(format!(
                 "replication slot {name} belongs to connector {}; use that connector's file, or correct slot.name",
                 other.name().unwrap_or_default()
@@ -69,14 +71,24 @@ impl WalSurvey<'_> {
         // A first start would take the state of a former slot for a loss.
         let mut retired = vec![name.clone()];
         for former in state.continued_slots() {
-            if find_slots(database, &former).await?.is_empty() {
+            let is_reused = find_other_owner(&publications, &former, config).is_some();
+            if !is_reused && find_slots(database, &former).await?.is_empty() {
                 retired.push(former);
             }
         }
         let topics = Box::pin(self.store.find_records(database, &retired)).await?;
-        let has_debezium = topics.offsets.iter().any(|offset| offset.is_debeziums);
+        let has_debezium = topics.offsets.iter().any(|offset| offset.is_debeziums)
+            || self.store.has_named_topic() && !topics.unread.is_empty();
 
         let slots = find_slots(database, name).await?;
+        if owner.is_none() && !state.is_known() && !slots.is_empty() {
+            self.inventory.add_use(format!(
+                "it is unknown whose replication slot {name} is, because {} cannot be read; run this \
+                 again once it can. If nothing reads the slot, drop it with: {}",
+                state.place,
+                drop_slot_sql(name)
+            ));
+        }
         for (slot, facts) in &slots {
             let doubt =
                 doubt_about_slot(owner.is_some(), state.has_later_reader(facts), has_debezium);
@@ -85,10 +97,10 @@ impl WalSurvey<'_> {
         }
         self.inventory.add_topics(topics);
 
-        let publications = self.list_publications().await?;
         let is_shared = |publication| has_other_connector(publication, &retired);
         let is_shared = publications.iter().any(is_shared);
         self.add_publications(&publications, &retired, is_shared);
+        self.add_unread_comments(&publications, &retired);
         self.keep_former_slots(&publications, &retired);
         keep_role(
             database,
@@ -117,7 +129,7 @@ impl WalSurvey<'_> {
             ));
         }
 
-        let sql = format!("SELECT pg_drop_replication_slot('{name}');");
+        let sql = drop_slot_sql(name);
         if let Some(doubt) = doubt {
             let reason = format!(
                 "{doubt}. It retains WAL until the disk is full, so unless something reads it:"
@@ -232,6 +244,23 @@ impl WalSurvey<'_> {
             .remove(removal.allowed_if(publication.is_owned));
     }
 
+    /// Adds a loss for each comment with state that a start would not read, and that was thus not judged.
+    fn add_unread_comments(&mut self, publications: &[CommentedPublication], retired: &[SlotName]) {
+        let source = &self.config.source;
+        let read = [
+            source.publication.clone(),
+            PublicationName::for_state_of(&source.user),
+            source.slot.wait_marker(),
+        ];
+        for publication in publications {
+            let name = &publication.name;
+            if publication.has_state_of(retired) && !read.contains(name) {
+                let sign = format!("a gap may be open in the comment on publication {name}");
+                self.inventory.add_loss(sign);
+            }
+        }
+    }
+
     /// Lists the other slots that are on record under the connector's name.
     fn keep_former_slots(&mut self, publications: &[CommentedPublication], retired: &[SlotName]) {
         let own = self.config.identity();
@@ -344,6 +373,19 @@ fn is_another(owner: &ConnectorIdentity, config: &PostgresSettings) -> bool {
     config.identity().compare(owner).is_another_connector()
 }
 
+/// Returns another connector that a comment has on record for this slot.
+fn find_other_owner(
+    publications: &[CommentedPublication],
+    slot: &SlotName,
+    config: &PostgresSettings,
+) -> Option<ConnectorIdentity> {
+    let comments = publications.iter().map(|publication| &publication.comment);
+    comments
+        .flat_map(|comment| recorded_owners(comment))
+        .find(|(recorded, owner)| recorded == slot && is_another(owner, config))
+        .map(|(_, owner)| owner)
+}
+
 /// Returns why the configured slot is not proven to be only this connector's.
 const fn doubt_about_slot(
     is_recorded: bool,
@@ -353,9 +395,9 @@ const fn doubt_about_slot(
     if !is_recorded {
         Some("nothing shows that outboxd has created or read it")
     } else if has_later_reader {
-        Some("something else has moved it since outboxd stopped")
+        Some("something else has moved it since outboxd stopped, or outboxd was killed")
     } else if has_debezium_offset {
-        Some("Debezium has an offset for it")
+        Some("Debezium has an offset for it, or the offsets topic cannot be read")
     } else {
         None
     }
@@ -367,6 +409,10 @@ fn has_other_connector(publication: &CommentedPublication, retired: &[SlotName])
     parts
         .iter()
         .any(|part| prefixes.iter().any(|prefix| part.starts_with(prefix)))
+}
+
+fn drop_slot_sql(name: &SlotName) -> String {
+    format!("SELECT pg_drop_replication_slot('{name}');")
 }
 
 fn drop_publication_sql(name: &PublicationName) -> String {

@@ -1,4 +1,4 @@
-//! Matches large numbers of rows with records, using 18 bytes per row.
+//! Matches large numbers of rows with records, using 18 bytes per row that its id identifies.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;

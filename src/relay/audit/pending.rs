@@ -1,5 +1,6 @@
 //! Determines which rows are still to be delivered.
 
+use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::time::{Duration, SystemTime};
 
@@ -185,10 +186,10 @@ async fn read_changes(
         sleep(scale_interval(CAPTURE_TIME)).await;
     }
 
-    let mut captured = Vec::new();
+    let mut captured = HashSet::new();
     let on_event = |id: &[u8], checksum, is_pending| {
         let id = IdHash::new(id);
-        captured.push(id);
+        captured.insert((id, checksum));
         if is_pending {
             ledger.add_pending(id, None, checksum);
         }
@@ -199,7 +200,6 @@ async fn read_changes(
     };
     let captured_from = captured_from.duration_since(SystemTime::UNIX_EPOCH);
     let captured_from = i64::try_from(captured_from.unwrap_or_default().as_micros()).ok();
-    let captured = IdSet::new(captured);
     // The capture job has not reached the newest rows yet.
     for table in &rows.tables {
         if let Some(time) = &table.time_column {
@@ -208,7 +208,7 @@ async fn read_changes(
             let mut on_row = |row: &StoredRow| {
                 let id = IdHash::new(row.get(0)?.unwrap_or_default().as_bytes());
                 if row.get(1)?.and_then(convert::unix_micros) > captured_from
-                    && !captured.contains(id)
+                    && !captured.contains(&(id, checksum))
                 {
                     ledger.add_pending(id, None, checksum);
                 }

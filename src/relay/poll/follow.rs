@@ -8,7 +8,7 @@ use std::convert::Infallible;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::{Duration, Instant};
 
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 use tokio::time::sleep;
 
 use super::outboxes::PolledOutboxes;
@@ -20,8 +20,9 @@ use crate::relay::error::Failure;
 use crate::relay::event::{FollowQueue, FollowUpdate};
 use crate::source::poll::{PolledRow, RowId, TableMapping};
 
-/// The number of a table's pending rows that can be remembered (rule R5).
-const MAX_PENDING_ROWS: usize = 250_000;
+/// The number of a table's pending rows that can be followed. Each scan reads them all, and its
+/// statements can list them.
+const MAX_PENDING_ROWS: usize = 20_000;
 /// The pause after a scan is at least this many times its duration.
 const PAUSE_FACTOR: u32 = 3;
 /// The interval at which the tables are checked for migrations.
@@ -82,7 +83,7 @@ impl FollowedTables {
             config.source.location()
         );
 
-        let earlier: usize = self.known.values().map(|rows| rows.0.len()).sum();
+        let earlier: usize = self.known.values().map(|rows| rows.current.len()).sum();
         if earlier > 0 {
             let rows = quantity(earlier, "row", "rows");
             text += &format!("; `outboxd peek FILE` shows the {rows} already pending");
@@ -131,8 +132,10 @@ impl FollowedTables {
             if table.relation().id != former.relation().id {
                 let notice = format!("table {name} was recreated; the new table is followed");
                 follower.send(FollowUpdate::Notice(notice)).await;
+                self.known.remove(name);
             }
         }
+        self.known.values_mut().for_each(KnownRows::end_session);
 
         self.catalog_version = outboxes.session.catalog_version().await?;
         self.outboxes = outboxes;
@@ -156,8 +159,8 @@ impl FollowedTables {
             let mut scan = PendingScan::new(usize::MAX, Vec::new());
             while let Some(rows) = scan.next(&**session, table).await? {
                 for row in &rows {
-                    let is_new = known.insert(row.id(), digest(table, row));
-                    if let Some(follower) = follower.filter(|_| is_new)
+                    let digest = digest(table, row);
+                    if let Some(follower) = follower.filter(|_| known.is_new(row.id(), digest))
                         && let Some(record) = preview_row(translator, table, row)?
                     {
                         let position = None;
@@ -165,6 +168,7 @@ impl FollowedTables {
                             .send(FollowUpdate::Event { record, position })
                             .await;
                     }
+                    known.insert(row.id(), digest);
                 }
                 known.ensure_bounded(table.name())?;
             }
@@ -193,7 +197,12 @@ fn digest(table: &TableMapping, row: &PolledRow) -> u64 {
 
 /// The rows of one table that recent scans have found.
 #[derive(Default)]
-struct KnownRows(HashMap<RowId, KnownRow>);
+struct KnownRows {
+    current: HashMap<RowId, KnownRow>,
+    /// The digests that an earlier session has found, until a scan is complete. Cosmos DB's row IDs
+    /// last for only one session.
+    former: HashSet<u64>,
+}
 
 struct KnownRow {
     digest: u64,
@@ -202,15 +211,24 @@ struct KnownRow {
 }
 
 impl KnownRows {
-    /// Records a row, and returns whether its event is new.
-    fn insert(&mut self, id: &RowId, digest: u64) -> bool {
-        let former = self.0.insert(id.clone(), KnownRow { digest, age: 0 });
-        former.is_none_or(|former| former.digest != digest)
+    fn is_new(&self, id: &RowId, digest: u64) -> bool {
+        let is_known = self.current.get(id).is_some_and(|row| row.digest == digest);
+        !is_known && !self.former.contains(&digest)
+    }
+
+    fn insert(&mut self, id: &RowId, digest: u64) {
+        self.current.insert(id.clone(), KnownRow { digest, age: 0 });
+    }
+
+    fn end_session(&mut self) {
+        self.former
+            .extend(self.current.values().map(|row| row.digest));
     }
 
     /// Forgets the rows that are no longer pending, after a complete scan.
     fn end_scan(&mut self, mut on_forgotten: impl FnMut(&RowId)) {
-        self.0.retain(|id, row| {
+        self.former.clear();
+        self.current.retain(|id, row| {
             row.age += 1;
             let is_kept = row.age <= MAX_MISSES;
             if !is_kept {
@@ -221,7 +239,7 @@ impl KnownRows {
     }
 
     fn ensure_bounded(&self, table: &TableName) -> Result<(), Failure> {
-        if self.0.len() <= MAX_PENDING_ROWS {
+        if self.current.len() <= MAX_PENDING_ROWS {
             return Ok(());
         }
         Err(Failure::Unusable(format!(
@@ -239,18 +257,29 @@ mod tests {
     fn row_is_new_once_until_it_changes_or_is_forgotten() {
         let mut rows = KnownRows::default();
         let id = RowId::from_bytes(b"1");
-        assert!(rows.insert(&id, 1));
-        assert!(rows.insert(&id, 2));
+        assert!(rows.is_new(&id, 2));
+        rows.insert(&id, 2);
+        assert!(rows.is_new(&id, 3));
 
         for _ in 0..MAX_MISSES {
             rows.end_scan(|_| panic!("the row may only be locked"));
         }
-        assert!(!rows.insert(&id, 2));
+        assert!(!rows.is_new(&id, 2));
 
-        for _ in 0..=MAX_MISSES {
-            rows.end_scan(|_| {});
-        }
-        assert!(rows.0.is_empty());
+        rows.end_scan(|_| {});
+        assert!(rows.current.is_empty());
+    }
+
+    #[test]
+    fn row_is_not_new_under_the_id_of_another_session() {
+        let mut rows = KnownRows::default();
+        rows.insert(&RowId::from_bytes(b"2"), 7);
+        rows.end_session();
+
+        let id = RowId::from_bytes(b"1");
+        assert!(!rows.is_new(&id, 7));
+        rows.end_scan(|_| {});
+        assert!(rows.is_new(&id, 7));
     }
 
     #[test]

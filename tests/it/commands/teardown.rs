@@ -13,7 +13,7 @@ use crate::support::mysql::Outbox;
 use crate::support::outboxd::{CommandOutput, Setup};
 use crate::support::polled::PolledOutbox;
 use crate::support::role::Role;
-use crate::support::services::Services;
+use crate::support::services::{DedicatedPostgres, Services};
 use crate::support::worker::{WorkerSetup, registrable};
 use crate::support::{eventually, free_port, topic};
 
@@ -141,6 +141,39 @@ async fn shared_comment_loses_only_this_connector_and_needs_no_broker() {
     assert_refused(&apply(&setup, &[]), "1 event is waiting");
     apply(&setup, &["--discard-pending"]).assert_exit(0, &["another connector uses it"]);
     assert_eq!(dump_catalog(&database).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn state_that_was_not_judged_is_not_removed() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let name = &database.name;
+    let mut setup = wal_setup(&database);
+    deliver_one(&setup, &database).await;
+    let drop_slot = format!("SELECT pg_drop_replication_slot('{name}')");
+    database.execute(&drop_slot).await;
+    let before = dump_catalog(&database).await;
+
+    setup.set("publication.name", "other");
+    assert_refused(&apply(&setup, &[]), "a gap may be open in the comment");
+
+    setup.set("name", "other");
+    setup.set("transforms.outbox.route.topic.replacement", "other");
+    let output = apply(&setup, &["--discard-pending"]);
+    assert_refused(&output, "belongs to connector");
+    assert_eq!(dump_catalog(&database).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn administrator_of_another_server_is_refused() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let other = DedicatedPostgres::start();
+    let namesake = TestDatabase::empty(Services::shared().with_postgres(&other)).await;
+    let create = format!("CREATE DATABASE {}", database.name);
+    namesake.execute(&create).await;
+
+    let output = apply(&wal_setup(&database), &["--as", &admin_url(&namesake)]);
+    output.assert_exit(2, &[]);
+    assert!(output.stderr.contains("--as leads to"), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

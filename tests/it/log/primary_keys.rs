@@ -321,6 +321,21 @@ async fn pending_insert_hides_no_other_unsendable_row_with_its_id() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn waiting_update_and_delete_prevent_a_teardown() {
+    let mut site = Site::new().await;
+    site.start().await;
+    site.deliver("INSERT INTO outbox VALUES ('a', 1)").await;
+    site.stop().await;
+    site.wal
+        .execute_as_application("UPDATE outbox SET note = 'new'; DELETE FROM outbox")
+        .await;
+
+    let output = site.relay.setup.run_command("teardown", &["--apply"]);
+    output.assert_exit(3, &[]);
+    assert!(output.stderr.contains("2 events are waiting"), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn delivered_update_permits_no_cleanup_of_an_unsent_row() {
     let mut site = Site::new().await;
     let unsent = "INSERT INTO outbox VALUES ('a', 1)";

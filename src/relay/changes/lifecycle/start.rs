@@ -51,10 +51,12 @@ impl<'c> ChangeRelay<'c> {
             let message = format!("{location} has no log position to start from yet");
             return Err(Failure::NotYet(message));
         };
-        if preflight.stored.is_none() {
-            tracing::info!(
-                "No position is stored, so this is a first start. If the connector has run with other \
-                 brokers or settings, let it catch up with those."
+        if preflight.stored.is_none() && start.after_snapshot().is_some() {
+            tracing::info!("No position is stored, so this is a first start, with a snapshot.");
+        } else if preflight.stored.is_none() {
+            tracing::warn!(
+                "No position is stored, so only events after {start} are sent. If the connector has run \
+                 with other brokers or settings, let it catch up with those."
             );
         }
 

@@ -141,7 +141,6 @@ fn check_wal_retention(server: &ServerFacts) -> Option<Finding> {
              fills up, it drops the slot.",
             advice("turn on storage autogrow, and alert on the server's storage use"),
         )
-        .about(FindingSubject::UnlimitedWal)
     } else if limit == "-1" {
         Finding::warning(
             "max_slot_wal_keep_size is -1, so the server will retain unlimited WAL for the slot while outboxd is \

@@ -6,6 +6,7 @@ mod reading;
 
 use std::future::pending;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -38,6 +39,9 @@ use crate::source::mysql::error::MySqlError;
 use crate::source::table::FetchSize;
 use reading::Reading;
 
+/// No successor disconnects a suspended watcher, whose full socket can block commits.
+const WATCHER_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// A connection for statements and the claim, and a second one for the binlog while it is read.
 pub(super) struct BinlogSession {
     source: BinlogSource,
@@ -56,6 +60,8 @@ pub(super) struct BinlogSession {
     /// How that holder differs, if it does.
     rival: Option<String>,
     standstill: Mutex<Option<Problem>>,
+    /// The time after which the server drops a stream that is not read.
+    write_timeout: Duration,
     /// The mutex lets a caller that shares the session close the stream.
     reading: Mutex<Option<Reading>>,
     meter: LagMeter,
@@ -77,6 +83,7 @@ impl BinlogSession {
             holder: None,
             rival: None,
             standstill: Mutex::default(),
+            write_timeout: super::stream::WRITE_TIMEOUT,
             reading: Mutex::default(),
             meter: LagMeter::default(),
         })
@@ -348,6 +355,7 @@ impl ChangeSession for BinlogSession {
         self.stop_reading();
         let end = self.log().await?.first_position(BinlogStart::End).await?;
         let server_id = watcher_server_id(self.connection.id(), self.source.server_id);
+        self.write_timeout = WATCHER_WRITE_TIMEOUT;
 
         let start = self.start_reading(Some(&end), Some(server_id), FetchSize::MAX_BYTES);
         let reading = Box::pin(start).await?;

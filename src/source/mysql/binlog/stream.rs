@@ -33,11 +33,13 @@ use packets::{BUFFER_BYTES, Packets};
 use socket::{Exchange, Socket};
 
 /// Asks for checksums, and for a heartbeat after each idle second (in nanoseconds). MySQL 8.0.26
-/// renamed these variables. The server must not drop a stream that waits for a long look-ahead on
-/// another one, because each attempt would fail alike.
+/// renamed these variables.
 const SETTINGS_SQL: &str = "SET @source_binlog_checksum = 'CRC32', @master_binlog_checksum = 'CRC32', \
-    @source_heartbeat_period = 1000000000, @master_heartbeat_period = 1000000000, \
-    SESSION net_write_timeout = 3600";
+    @source_heartbeat_period = 1000000000, @master_heartbeat_period = 1000000000";
+
+/// The time for which the server waits at a full socket. It must not drop a stream that waits for a
+/// long look-ahead on another one, because each attempt would fail alike.
+pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The time without a byte after which the connection counts as lost. The server sends nothing
 /// while it reads a very large event from its disk.
@@ -90,10 +92,21 @@ impl EventStream {
         options: &MySqlOptions,
         request: DumpRequest,
     ) -> Result<Self, MySqlError> {
+        Self::open_with(options, request, WRITE_TIMEOUT).await
+    }
+
+    /// Like [`Self::open`], but the server drops the stream once it is left unread for `write_timeout`.
+    pub(crate) async fn open_with(
+        options: &MySqlOptions,
+        request: DumpRequest,
+        write_timeout: Duration,
+    ) -> Result<Self, MySqlError> {
         let options = login::current_options(options)?;
         let opening = Box::pin(async {
             let mut exchange = handshake::log_in(&options).await?;
-            exchange.execute(SETTINGS_SQL).await?;
+            let seconds = write_timeout.as_secs();
+            let settings = format!("{SETTINGS_SQL}, SESSION net_write_timeout = {seconds}");
+            exchange.execute(&settings).await?;
             let server_uuid = exchange.select("SELECT @@GLOBAL.server_uuid").await?;
             exchange.send_command(&request.encode()).await?;
             exchange.wait().await?;

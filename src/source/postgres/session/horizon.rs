@@ -27,7 +27,7 @@ pub struct Horizon {
 ///
 /// A new slot inherits the oldest existing slot's `catalog_xmin`
 /// (`GetOldestSafeDecodingTransactionId`), so if other slots exist, the comparison with
-/// `catalog_xmin` is unreliable without the slot marker.
+/// `catalog_xmin` is unreliable without the slot marker. The slot of `peek --follow` must not suppress it.
 const HORIZON_QUERY: &str = "
 WITH publication AS (SELECT oid, xmin FROM pg_catalog.pg_publication WHERE pubname = $1),
      parts AS (
@@ -40,7 +40,7 @@ WITH publication AS (SELECT oid, xmin FROM pg_catalog.pg_publication WHERE pubna
             ON m.classoid = 'pg_catalog.pg_publication'::regclass AND m.objoid = p.oid
         WHERE position($3 in m.description) > 0),
      slots AS (SELECT slot_name = $2 AS is_ours, catalog_xmin FROM pg_catalog.pg_replication_slots
-               WHERE catalog_xmin IS NOT NULL),
+               WHERE catalog_xmin IS NOT NULL AND slot_name !~ '^outboxd_follow_'),
      since AS (
         SELECT (SELECT bool_or(pg_catalog.age(parts.made_by) < pg_catalog.age(mark.made_by))
                 FROM parts, mark) AS mark,

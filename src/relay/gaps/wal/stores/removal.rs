@@ -23,10 +23,10 @@ impl State {
         Vec::from_iter(names.filter_map(|name| SlotName::new(name.as_str()).ok()))
     }
 
-    /// Returns whether the slot is past the position at which a clean stop has left it.
+    /// Returns whether the slot is past the position that outboxd has recorded last.
     pub(crate) fn has_later_reader(&self, slot: &SlotFacts) -> bool {
         let mut record = self.stored.record.iter();
-        record.any(|record| record.is_last && slot.confirmed_flush_lsn > Some(record.confirmed))
+        record.any(|record| slot.confirmed_flush_lsn > Some(record.confirmed))
     }
 }
 

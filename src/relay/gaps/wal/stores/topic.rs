@@ -293,7 +293,10 @@ impl StateTopic<'_> {
 
         let entry = Entry::parse(&String::from_utf8_lossy(value), slot);
         match self.subject_of(&partition, &entry) {
-            Subject::ThisDatabase => true,
+            // Another connector can use a former slot's name.
+            Subject::ThisDatabase => {
+                *slot == self.config.source.slot || entry.connector == self.config.name
+            }
             // A damaged value names no connector.
             Subject::PossibleClone => entry.connector.is_empty(),
             Subject::OtherDatabase => false,

@@ -37,7 +37,7 @@ impl LogServer for BinlogSession {
     }
 
     async fn dump(&self, request: DumpRequest) -> Result<EventStream, MySqlError> {
-        EventStream::open(&self.source.options, request).await
+        EventStream::open_with(&self.source.options, request, self.write_timeout).await
     }
 }
 

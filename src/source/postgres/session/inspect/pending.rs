@@ -6,7 +6,7 @@ use postgres_protocol::escape::escape_identifier;
 
 use super::StreamFacts;
 use crate::clock;
-use crate::model::{OldestEvent, RelationId};
+use crate::model::{OldestEvent, Operations, RelationId};
 use crate::source::postgres::session::temporary_copy::TemporaryCopy;
 use crate::source::postgres::{Database, KnownOutboxes, Lineage, SourceError, SourceOptions};
 
@@ -21,7 +21,7 @@ const OPERATION: &str = "inspecting the replication slot";
 
 /// Reads a slot's next changes, and returns their number and greatest age in seconds for each head.
 ///
-/// A head is a message's type, plus the relation id of an Insert or the prefix of a logical decoding
+/// A head is a message's type, plus the relation id of a change or the prefix of a logical decoding
 /// message, which follows the flags and LSN. A Begin has the commit time after its LSN (PostgreSQL
 /// documentation, "Logical Replication Message Formats"). Backslashes are avoided because their
 /// meaning depends on `standard_conforming_strings`.
@@ -158,10 +158,14 @@ impl Database {
             rows => rows?,
         };
 
+        let names = stream.tables.iter().map(|outbox| &outbox.table.name);
+        let wanted = names.map(|name| options.tables.wanted_operations(name));
+        let wanted = wanted.fold(Operations::INSERTS, Operations::union);
+
         let mut changes = 0_u64;
         let mut events = Vec::new();
         let mut outboxes = KnownOutboxes::from_outboxes(&stream.tables);
-        let mut other_inserts = Vec::new();
+        let mut other_changes = Vec::new();
         for row in &rows {
             let message_head: &[u8] = row.get(0);
             let count = u64::try_from(row.get::<_, i64>(1)).unwrap_or_default();
@@ -173,21 +177,21 @@ impl Database {
                 count,
                 age.map_or(OldestEvent::Unknown, OldestEvent::with_age_seconds),
             );
-            match parse_insert_relation(message_head) {
+            match parse_changed_relation(message_head, wanted) {
                 Some(table) if outboxes.ids().any(|outbox| outbox == table) => events.push(group),
-                Some(table) => other_inserts.push((table, group)),
+                Some(table) => other_changes.push((table, group)),
                 None if is_event_message(message_head, options)? => events.push(group),
                 None => {}
             }
         }
 
-        if !other_inserts.is_empty() {
+        if !other_changes.is_empty() {
             let tables = outboxes
                 .ids()
-                .chain(other_inserts.iter().map(|(table, _)| *table));
+                .chain(other_changes.iter().map(|(table, _)| *table));
             let tables: Vec<RelationId> = tables.collect();
             let histories = self.histories(&tables, &options.slot, None).await?;
-            for (table, group) in other_inserts {
+            for (table, group) in other_changes {
                 match outboxes.resolve_by_id(table, &options.tables, &histories)? {
                     Lineage::Outbox(_) => events.push(group),
                     Lineage::Ambiguous(outbox) => {
@@ -248,10 +252,15 @@ fn is_event_message(message_head: &[u8], options: &SourceOptions) -> Result<bool
     }
 }
 
-/// Returns the relation id from the first five bytes of an Insert message.
-fn parse_insert_relation(message_head: &[u8]) -> Option<RelationId> {
-    let id = message_head.strip_prefix(b"I")?.try_into().ok()?;
-    Some(RelationId(u32::from_be_bytes(id)))
+/// Returns the relation id from the first five bytes of a change, if its operation is wanted.
+fn parse_changed_relation(message_head: &[u8], wanted: Operations) -> Option<RelationId> {
+    let id = match message_head.split_first()? {
+        (b'I', id) => id,
+        (b'U', id) if wanted.updates => id,
+        (b'D', id) if wanted.deletes => id,
+        _ => return None,
+    };
+    Some(RelationId(u32::from_be_bytes(id.try_into().ok()?)))
 }
 
 #[cfg(test)]

@@ -179,7 +179,8 @@ impl PublicationFacts {
                         (SELECT CASE
                              WHEN pg_catalog.age(p.xmin) > pg_catalog.age(s.catalog_xmin) THEN true
                              WHEN NOT EXISTS (SELECT FROM pg_catalog.pg_replication_slots other
-                                              WHERE other.slot_name <> s.slot_name AND other.catalog_xmin IS NOT NULL) THEN false
+                                              WHERE other.slot_name <> s.slot_name AND other.catalog_xmin IS NOT NULL
+                                                AND other.slot_name !~ '^outboxd_follow_') THEN false
                          END
                          FROM pg_catalog.pg_replication_slots s WHERE s.slot_name = $2),
                         p.pubtruncate, coalesce(to_jsonb(p) ->> 'pubgencols' = 's', false)
