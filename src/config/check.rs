@@ -12,7 +12,7 @@ use super::raw::RawConfig;
 use super::raw::effect::effect_of;
 use super::report::ConfigReport;
 use super::text::{describe_invisible, is_invisible};
-use super::transforms::Transforms;
+use super::transforms::{NO_ROUTER, Transforms};
 use crate::model::DatabaseKind::MySql;
 use suggest::find_nearest;
 
@@ -29,6 +29,12 @@ pub(super) fn check(raw: &RawConfig, transforms: &Transforms, report: &mut Confi
             // The options of change events are checked while they are resolved.
             Some(option)
                 if transforms.sends_changes() && option.status_without_router.is_some() => {}
+            Some(option) if transforms.is_unused_router_option(option) => {
+                let message = format!("has no effect because {NO_ROUTER}");
+                let remedy =
+                    "list the event router in transforms and give its type, or remove this option";
+                report.warning(entry.origin(), &raw.display_key(key), message, remedy);
+            }
             Some(option) => check_known_option(raw, key, entry, option, report),
             None => report_unknown_key(raw, key, entry, transforms.router_alias(), report),
         }

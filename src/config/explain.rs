@@ -22,7 +22,7 @@ use super::reader::ConfigReader;
 use super::report::{ConfigFinding, ConfigReport};
 use super::resolve::message::overridden_options;
 use super::source::Connector;
-use super::transforms::Transforms;
+use super::transforms::{NO_ROUTER, Transforms};
 use crate::model::SourceKind;
 use differences::{check_tables, list_differences};
 use masking::masked_value;
@@ -229,6 +229,9 @@ fn explain_entry(
             (PropertyStatus::NoEffect, "this key is a comment".to_owned())
         }
         (None, None) => (PropertyStatus::Unknown, "this option is ignored".to_owned()),
+        (None, Some(row)) if transforms.is_unused_router_option(row) => {
+            (PropertyStatus::NoEffect, NO_ROUTER.to_owned())
+        }
         (None, Some(row)) => match (find_effect(raw, row, key, forms), overriding) {
             (_, Some(option)) => (PropertyStatus::NoEffect, format!("{option} is set")),
             (effect, None) if is_supported_default(row, &effect, entry) => {

@@ -16,6 +16,7 @@ use classes::{
 use conditions::{predicates, read_condition, read_flag, read_topic_regex};
 
 use super::options::names::MODE;
+use super::options::{OptionRow, Section};
 use super::reader::ConfigReader;
 use super::text::is_quoted;
 use crate::convert::{Expansion, NullMembers};
@@ -29,6 +30,9 @@ pub(super) const TRACING_KEYS: [&str; 3] = [
     "tracing.operation.name",
     "tracing.with.context.field.only",
 ];
+
+/// The reason that an [unused router option](Transforms::is_unused_router_option) has no effect.
+pub(super) const NO_ROUTER: &str = "no event router is listed in transforms";
 
 /// The connector's `transforms`, of which at most one is an outbox event router.
 #[derive(Debug)]
@@ -230,6 +234,13 @@ impl Transforms {
     /// Returns the alias of the transform that decodes logical decoding messages.
     pub(super) fn decoder(&self) -> Option<&str> {
         self.decoder_alias.as_deref()
+    }
+
+    /// Returns whether this is the router's option, in a valid file that builds its events without one.
+    pub(super) fn is_unused_router_option(&self, option: &OptionRow) -> bool {
+        let has_no_router =
+            self.is_complete && self.router_alias.is_none() && !self.sends_changes();
+        has_no_router && option.section == Section::Router
     }
 
     /// Returns whether the key needs no further check, because it is a valid option of another

@@ -108,3 +108,20 @@ fn explain_reports_ignored_and_overridden_properties() {
         [("JsonConverter", PropertyStatus::Honoured)]
     );
 }
+
+#[test]
+fn router_option_without_the_router_is_not_called_honoured() {
+    let key = "transforms.outbox.table.expand.json.payload";
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let text = format!(
+        "connector.class=Postgres\ndatabase.hostname=db\ndatabase.user=relay\ndatabase.dbname=shop\n\
+         outboxd.source.mode=log\nbootstrap.servers=kafka:9092\n{key}=true\n"
+    );
+    std::fs::write(&file, text).unwrap();
+
+    let explanation = explain(file.path(), None, &[], &Environment::default());
+    let property = explanation.properties.iter().find(|row| row.key == key);
+    assert_eq!(property.unwrap().status, PropertyStatus::NoEffect);
+    assert_eq!(explanation.problems, [""; 0]);
+    assert!(explanation.warnings.iter().any(|text| text.contains(key)));
+}
