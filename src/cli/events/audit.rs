@@ -138,7 +138,7 @@ impl AuditArgs {
             }
             print_data(&json);
         } else {
-            print_line(&format_counts(audit, self.filter.is_all()));
+            print_line(&format_counts(audit, self.filter.is_all(), gap.is_some()));
             missing.print(audit.counts.missing);
         }
         missing.finish()

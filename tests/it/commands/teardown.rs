@@ -94,6 +94,10 @@ async fn assert_database_is_as_before_setup(role: Role) {
 
     // Any remaining state would take this event for a loss.
     database.insert_unchecked_event("CLM-2", "{}").await;
+    if role == Role::WithEmptyPublication {
+        let output = setup.run_command("setup", &["--apply", "--as", &url]);
+        output.assert_exit(0, &[]);
+    }
     deliver_one(&setup, &database).await;
     assert_no_gap(&setup);
 }

@@ -130,7 +130,7 @@ pub(super) fn to_json(connector: &str, audit: &Audit, missing: &MissingList) -> 
     report
 }
 
-pub(super) fn format_counts(audit: &Audit, is_all: bool) -> String {
+pub(super) fn format_counts(audit: &Audit, is_all: bool, is_gap: bool) -> String {
     let Counts {
         delivered,
         repeated,
@@ -220,13 +220,13 @@ pub(super) fn format_counts(audit: &Audit, is_all: bool) -> String {
         );
     }
     if Screen::stdout().is_some() {
-        lines.insert(0, format!("{}\n", summarize(&audit.counts)));
+        lines.insert(0, format!("{}\n", summarize(&audit.counts, is_gap)));
     }
     lines.join("\n")
 }
 
 /// Returns the verdict for a terminal. It speaks only of rows, because a gap can hide other events.
-fn summarize(counts: &Counts) -> String {
+fn summarize(counts: &Counts, is_gap: bool) -> String {
     let problems = [
         (counts.missing, "missing"),
         (counts.dead, "dead"),
@@ -242,6 +242,8 @@ fn summarize(counts: &Counts) -> String {
         Tone::Bad.verdict(&problems.join(", "))
     } else if counts.is_empty() {
         Tone::Neutral.verdict("No row was audited")
+    } else if is_gap {
+        Tone::Neutral.verdict("No audited row is missing")
     } else {
         Tone::Good.verdict("No audited row is missing")
     }

@@ -17,7 +17,7 @@ use crate::relay::error::Failure;
 use crate::relay::gaps::changes::ListedOutboxes;
 use crate::relay::gaps::ledger::selection_hash;
 use crate::relay::supervisor::RunContext;
-use crate::source::changes::{ChangeSession, SourcePosition};
+use crate::source::changes::{ChangeSession, EarlierRows, SourcePosition};
 
 /// The interval at which a standby tries to take over. It exceeds the time for which an instance
 /// that has lost its claim waits for records in flight.
@@ -51,8 +51,8 @@ impl<'c> ChangeRelay<'c> {
             let message = format!("{location} has no log position to start from yet");
             return Err(Failure::NotYet(message));
         };
-        if preflight.stored.is_none() && start.after_snapshot().is_some() {
-            tracing::info!("No position is stored, so this is a first start, with a snapshot.");
+        if preflight.stored.is_none() && self.source.earlier_rows() != EarlierRows::LeftOut {
+            tracing::info!("No position is stored, so this is a first start.");
         } else if preflight.stored.is_none() {
             tracing::warn!(
                 "No position is stored, so only events after {start} are sent. If the connector has run \
