@@ -3,6 +3,7 @@
 //! The test fails if a page is stale. `make docs` runs it with `OUTBOXD_TEST_UPDATE_SNAPSHOTS=1`,
 //! which rewrites the pages.
 
+mod alerts;
 mod causes;
 mod commands;
 mod metrics;
@@ -14,7 +15,7 @@ use crate::config;
 /// A page's file name, the place to edit instead of it, and its renderer.
 type Page = (&'static str, &'static str, fn() -> String);
 
-const PAGES: [Page; 5] = [
+const PAGES: [Page; 6] = [
     ("options.md", "src/config/options/", config::own_options),
     (
         "debezium-options.md",
@@ -24,6 +25,7 @@ const PAGES: [Page; 5] = [
     ("commands.md", "the help in src/cli/", commands::render),
     ("metrics.md", "src/ops/metrics/names.rs", metrics::render),
     ("causes.md", "src/model/problem.rs", causes::render),
+    ("alerts.md", "src/cli/monitoring/alerts.yml", alerts::render),
 ];
 
 /// Formats a Markdown table, preceded by an empty line.
