@@ -1,20 +1,18 @@
-//! Checks the manual's table of guarantees against the guarantee suite.
+//! Checks the manual's tables of guarantees against the guarantee suite.
 
-const PAGE: &str = include_str!("../../docs/concepts/guarantees.md");
+const PAGE: &str = include_str!("../../docs/reference/guarantees.md");
 const LOG_SUITE: &str = include_str!("../it/guarantee.rs");
 const POLLED_SUITE: &str = include_str!("../it/guarantee/polled.rs");
 
-/// The text of a cell for a source that cannot have the case.
+/// The outcome for a source that cannot have the case.
 const DOES_NOT_APPLY: &str = "Does not apply";
-/// The text of a cell that repeats the one to its left.
-const SAME: &str = "Same";
 
-/// The table's columns: a part of the heading, and the suite's names for the sources.
-const COLUMNS: &[(&str, &[&str])] = &[
-    ("PostgreSQL WAL", &["wal"]),
-    ("MySQL binlog", &["binlog"]),
-    ("SQL Server change tables", &["change_tables"]),
-    ("Polled", &["postgres", "mysql", "sqlserver"]),
+/// The manual's name for each source, and the suite's names for it.
+const SOURCES: &[(&str, &[&str])] = &[
+    ("WAL", &["wal"]),
+    ("Binlog", &["binlog"]),
+    ("Change tables", &["change_tables"]),
+    ("Polled table", &["postgres", "mysql", "sqlserver"]),
     ("Cosmos DB", &["cosmos"]),
 ];
 
@@ -135,11 +133,11 @@ struct Case {
     is_run: bool,
 }
 
-/// A row of the manual's table.
+/// A situation in the manual's tables, which has a line for each of its outcomes.
 struct Row {
     situation: &'static str,
-    /// The text for each of [`COLUMNS`], with [`SAME`] replaced by what it repeats.
-    outcomes: Vec<&'static str>,
+    /// The name of each source, with its outcome.
+    outcomes: Vec<(&'static str, &'static str)>,
 }
 
 impl Row {
@@ -148,6 +146,13 @@ impl Row {
             .iter()
             .find(|(phrase, _)| self.situation.contains(phrase))
             .map_or(&[], |(_, scenarios)| scenarios)
+    }
+
+    fn outcome(&self, source: &str) -> &'static str {
+        let mut outcomes = self.outcomes.iter();
+        let found = outcomes.find(|(name, _)| name.eq_ignore_ascii_case(source));
+        let (_, outcome) = found.unwrap_or_else(|| panic!("{} lacks {source}", self.situation));
+        outcome
     }
 }
 
@@ -185,42 +190,33 @@ fn parse_scenario_name(heading: &str) -> &str {
     }
 }
 
-/// Returns the table's rows, without those that only head a group.
+/// Returns the situations of all tables. A line without a situation continues the previous one.
 fn read_rows() -> Vec<Row> {
-    let mut lines = PAGE
-        .lines()
-        .skip_while(|line| !line.starts_with("| Situation |"))
-        .take_while(|line| line.starts_with('|'));
+    let mut rows: Vec<Row> = Vec::new();
+    let tables = PAGE.split("| Situation | Source | Outcome |\n|---|---|---|\n");
 
-    let (_, headings) = split_cells(lines.next().expect("the table of guarantees"));
-    for (heading, (expected, _)) in headings.iter().zip(COLUMNS) {
-        assert!(heading.contains(expected), "{heading} is not {expected}");
-    }
+    for table in tables.skip(1) {
+        for line in table.lines().take_while(|line| line.starts_with('|')) {
+            let [situation, sources, outcome] = split_cells(line);
+            assert!(!outcome.is_empty(), "the outcome is empty: {line}");
 
-    let mut rows = Vec::new();
-    for line in lines.filter(|line| !line.starts_with("|-") && !line.starts_with("| **")) {
-        let (situation, mut outcomes) = split_cells(line);
-        for index in 1..outcomes.len() {
-            if outcomes[index] == SAME {
-                outcomes[index] = outcomes[index - 1];
+            if !situation.is_empty() {
+                rows.push(Row {
+                    situation,
+                    outcomes: Vec::new(),
+                });
             }
+            let row = rows.last_mut().expect("a table starts with a situation");
+            let outcomes = sources.split(", ").map(|source| (source, outcome));
+            row.outcomes.extend(outcomes);
         }
-        rows.push(Row {
-            situation,
-            outcomes,
-        });
     }
     rows
 }
 
-/// Returns a line's first cell, and the cell of each of [`COLUMNS`].
-fn split_cells(line: &str) -> (&str, Vec<&str>) {
-    let mut cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
-    let first = cells.remove(0);
-
-    assert_eq!(cells.len(), COLUMNS.len(), "{line}");
-    assert!(!cells.contains(&""), "a cell is empty: {line}");
-    (first, cells)
+fn split_cells(line: &str) -> [&str; 3] {
+    let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
+    cells.try_into().expect(line)
 }
 
 #[test]
@@ -237,8 +233,8 @@ fn every_scenario_belongs_to_one_row() {
             .count();
         assert_eq!(count, 1, "{scenario} belongs to {count} rows");
 
-        let has_column = COLUMNS.iter().any(|(_, sources)| sources.contains(&source));
-        assert!(has_column, "{source} has no column");
+        let is_listed = SOURCES.iter().any(|(_, sources)| sources.contains(&source));
+        assert!(is_listed, "{source} is not in the manual");
     }
 }
 
@@ -261,7 +257,10 @@ fn cell_does_not_apply_exactly_if_the_suite_says_so() {
     let cases = read_cases();
 
     for row in read_rows() {
-        for (outcome, (_, sources)) in row.outcomes.iter().zip(COLUMNS) {
+        assert_eq!(row.outcomes.len(), SOURCES.len(), "{}", row.situation);
+
+        for (name, sources) in SOURCES {
+            let outcome = row.outcome(name);
             for source in *sources {
                 let relevant: Vec<&Case> = cases
                     .iter()
