@@ -40,6 +40,11 @@ pub(crate) fn unix_time() -> Duration {
         .unwrap_or_default()
 }
 
+/// Returns the milliseconds since the Unix epoch, which is the unit of record timestamps.
+pub(crate) fn unix_millis() -> i64 {
+    i64::try_from(unix_time().as_millis()).unwrap_or(i64::MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

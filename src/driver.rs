@@ -37,6 +37,10 @@ pub(crate) use run::{
 };
 pub(crate) use setup::SetupRequest;
 pub(crate) use status::SourceBacklog;
+pub(crate) use takeover::worker::{
+    Aspect, Difference, Reason, RowKind, TableHistory, WorkerHistory, WorkerVerdict,
+    find_worker_records, peek_delivered_row,
+};
 pub(crate) use takeover::{Predecessor, Takeover};
 pub(crate) use teardown::TeardownRequest;
 

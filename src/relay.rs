@@ -30,11 +30,11 @@ pub(crate) mod recovery_command;
 mod replay;
 pub(crate) mod run;
 mod run_id;
+pub(crate) mod sampler;
 mod skip_records;
 mod state;
 mod stop;
 mod supervisor;
-mod takeover;
 pub(crate) mod wal;
 
 pub use crate::compat::error::{RelayError, RunError};
@@ -65,6 +65,7 @@ pub(crate) use error::{Failure, PreflightError, RunFailure};
 pub(crate) use error::{AckError, HeartbeatError, ProtocolViolation, cause};
 pub(crate) use event::OwnedRecord;
 pub(crate) use event::RecordDecoder;
+pub(crate) use event::ids::decode_id;
 pub(crate) use event::{FollowQueue, FollowUpdate};
 pub(crate) use gaps::ledger::Gap;
 pub(crate) use gaps::resolve::{
@@ -84,10 +85,6 @@ pub(crate) use state::removal::TopicSearch;
 pub use stop::Stop;
 pub use supervisor::ProcessMode;
 pub(crate) use supervisor::RunContext;
-pub(crate) use takeover::{
-    Aspect, Difference, Reason, RowKind, TableHistory, WorkerHistory, WorkerVerdict,
-    check_destinations, examine_takeover, find_worker_records, peek_delivered_row,
-};
 pub(crate) use wal::PendingEvent;
 pub use wal::SkipRequest;
 pub(crate) use wal::{Handover, Rollback, check_slot_owner, find_slot_owner, streamed_tables};

@@ -14,6 +14,7 @@ use super::interface::{PeekVisitor, SkipTarget, SourceDriver, Wording};
 use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
 use super::takeover::Predecessor;
+use super::takeover::worker::{check_destinations, examine_takeover};
 use super::teardown::{Inventory, TeardownRequest};
 use crate::config::PollConfig;
 use crate::model::SlotView;
@@ -103,7 +104,7 @@ impl SourceDriver for PolledDriver<'_> {
     async fn run(&self, context: RunContext<'_>, mode: ProcessMode) -> Result<(), RunFailure> {
         let warn = async {
             if !self.database.is_metered() {
-                let check = relay::check_destinations(self.config, Some(context.status));
+                let check = check_destinations(self.config, Some(context.status));
                 if let Some(finding) = Box::pin(check).await {
                     tracing::warn!("{finding}");
                 }
@@ -128,7 +129,7 @@ impl SourceDriver for PolledDriver<'_> {
             .iter()
             .all(|finding| finding.severity < Severity::Wait);
         if can_start {
-            findings.extend(Box::pin(relay::check_destinations(self.config, None)).await);
+            findings.extend(Box::pin(check_destinations(self.config, None)).await);
         }
         if let Some(log) = self.database.change_log() {
             // The search fails for the same reasons as polling.
@@ -232,7 +233,7 @@ impl SourceDriver for PolledDriver<'_> {
         let findings = Box::pin(check_with_sink(self.config.common, None, check)).await;
 
         let (history, verdict) =
-            Box::pin(relay::examine_takeover(self.config, findings, &backlogs)).await?;
+            Box::pin(examine_takeover(self.config, findings, &backlogs)).await?;
         Ok(Predecessor::Worker(Box::new(history), verdict))
     }
 

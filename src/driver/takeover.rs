@@ -1,10 +1,15 @@
 //! The parts of `outboxd adopt` that do not depend on the source.
+//!
+//! This file is for a takeover from Debezium, and `worker` for one from an application's own worker.
+
+pub(super) mod worker;
 
 use serde_json::{Value, json};
 
 use crate::config::{OffsetStore, Settings};
 use crate::model::finding::Finding;
-use crate::relay::{OffsetLookup, WorkerHistory, WorkerVerdict};
+use crate::relay::OffsetLookup;
+use worker::{WorkerHistory, WorkerVerdict};
 
 /// The description of a connector that does not deliver exactly once. Only the worker's settings,
 /// which may not be known, tell whether Debezium did.

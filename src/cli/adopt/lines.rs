@@ -3,13 +3,13 @@
 use crate::cli::events::records::escape_line;
 use crate::cli::{print_data, print_line};
 use crate::config::Connector;
+use crate::driver::{Aspect, Difference, TableHistory};
 use crate::infer::HEADER_PREFIX;
 use crate::infer::dialect::SqlFlavour;
 use crate::infer::records::derive;
 use crate::infer::setting::{Basis, Setting};
 use crate::model::java_properties::{escape_key, escape_value};
 use crate::model::{DatabaseKind, Partitioner, list_names};
-use crate::relay::{Aspect, Difference, TableHistory};
 use crate::router::MessageOptions;
 use crate::spelling::Syntax;
 

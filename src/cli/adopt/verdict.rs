@@ -5,8 +5,8 @@ use crate::cli::events::records::escape_line;
 use crate::cli::terminal::{Screen, Tone};
 use crate::cli::{Exit, print_line};
 use crate::config::Connector;
+use crate::driver::{Difference, Reason, TableHistory, WorkerHistory, WorkerVerdict};
 use crate::model::{Partitioner, list_names, quantity};
-use crate::relay::{Difference, Reason, TableHistory, WorkerHistory, WorkerVerdict};
 use crate::router::MessageOptions;
 
 const STEPS: &str = "\

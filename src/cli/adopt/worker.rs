@@ -5,8 +5,8 @@ use crate::cli::events::records::{RecordFormatter, escape_line};
 use crate::cli::terminal::Screen;
 use crate::cli::{Exit, print_data, print_line};
 use crate::config::Connector;
+use crate::driver::{Aspect, Difference, TableHistory, WorkerHistory, WorkerVerdict};
 use crate::model::{MAX_LISTED_NAMES, quantity};
-use crate::relay::{Aspect, Difference, TableHistory, WorkerHistory, WorkerVerdict};
 
 /// The number of bytes that an example shows, and of those before the first difference.
 const EXCERPT_BYTES: usize = 100;

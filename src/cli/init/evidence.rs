@@ -11,7 +11,6 @@ use crate::infer::dialect::SqlFlavour;
 use crate::infer::setting::{Basis, Setting};
 use crate::infer::{HEADER_PREFIX, records};
 use crate::model::quantity;
-use crate::relay;
 use crate::router::MessageOptions;
 
 /// The time that unavailable brokers may add to the command.
@@ -79,7 +78,7 @@ impl InitArgs {
                 .load_draft(secret, draft)
                 .map_err(anyhow::Error::from)?;
             let driver = driver::select(&config);
-            let history = Box::pin(relay::find_worker_records(&driver.stored_events())).await;
+            let history = Box::pin(driver::find_worker_records(&driver.stored_events())).await;
             history.map_err(anyhow::Error::from)
         };
         let history = match history.await {

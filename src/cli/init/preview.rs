@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 
 use crate::cli::events::records::{escape_line, format_properties, preview_message};
 use crate::config::PollConfig;
+use crate::driver;
 use crate::infer::setting::Setting;
 use crate::infer::{DELIVERED_OPTION, DUE_OPTION, PENDING_OPTION};
 use crate::relay::{self, OwnedRecord};
@@ -101,7 +102,7 @@ pub(super) async fn describe_first_message(config: PollConfig<'_>) -> String {
     let (title, message) = match (result, first) {
         (Ok(()), None) => (
             "Message of the newest delivered row",
-            relay::peek_delivered_row(config).await,
+            driver::peek_delivered_row(config).await,
         ),
         (result, first) => ("First message", result.map(|()| first)),
     };

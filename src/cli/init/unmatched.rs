@@ -2,11 +2,11 @@
 
 use super::draft::ConfigDraft;
 use crate::cli::events::records::escape_line;
+use crate::driver::RowKind;
 use crate::infer::dialect::SqlFlavour;
 use crate::infer::setting::{Basis, Setting};
 use crate::infer::{DELIVERED_OPTION, PENDING_OPTION};
 use crate::model::{MappingOptions, list_names};
-use crate::relay::RowKind;
 use crate::router::MessageOptions;
 
 pub(super) struct UnmatchedRows {

@@ -1,12 +1,12 @@
 //! Judges selections, marks, orders and clocks without servers.
 
 use super::{record, relation};
+use crate::driver::takeover::worker::evidence::{DeliveredRow, WorkerEvidence};
+use crate::driver::takeover::worker::pairing::PairingOutcome;
+use crate::driver::takeover::worker::{WorkerVerdict, mark, order, selection, zones};
 use crate::model::finding::Finding;
 use crate::model::{Column, advice};
-use crate::relay::takeover::evidence::{DeliveredRow, WorkerEvidence};
-use crate::relay::takeover::pairing::PairingOutcome;
-use crate::relay::takeover::rows::SampledRow;
-use crate::relay::takeover::{WorkerVerdict, mark, order, selection, zones};
+use crate::relay::sampler::SampledRow;
 use crate::source::poll::{ColumnRole, ColumnUse, Evaluated, NewRow, Rehearsal};
 use crate::source::table::survey::ColumnKind;
 

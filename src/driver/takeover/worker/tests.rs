@@ -3,10 +3,10 @@
 mod mapping;
 
 use super::pairing::Pairing;
-use super::rows::SampledRow;
 use super::sample::TableSample;
 use super::{Aspect, Differences, OwnedRecord, TableHistory};
 use crate::model::{Column, Relation, RelationId, TableName, TypeOid};
+use crate::relay::sampler::SampledRow;
 use crate::router::MessageOptions;
 
 const FIRST: &str = "0190a3c4-7b1e-7c55-8d21-5f6e4a3b2c11";

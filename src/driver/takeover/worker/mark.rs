@@ -4,9 +4,9 @@
 //! rollback. Its query is unknown, so each column that can be such a one counts.
 
 use super::evidence::WorkerEvidence;
-use super::rows::SampledRow;
 use super::verdict::{Reason, WorkerVerdict};
 use crate::model::{MappingOptions, list_names, quantity};
+use crate::relay::sampler::SampledRow;
 use crate::source::poll::{ColumnRole, ColumnUse, Evaluated};
 use crate::source::table::survey::ColumnKind;
 

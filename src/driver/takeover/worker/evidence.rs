@@ -1,11 +1,11 @@
 //! The rows of one table, delivered or not, by which its mapping is judged.
 
 use super::pairing::PairingOutcome;
-use super::rows::{Extent, RowSource, SampledRow, values_by_column};
 use super::sample::SCANNED_ROWS;
 use super::verdict::WorkerVerdict;
 use crate::model::{MappingOptions, TableName};
-use crate::relay::error::Failure;
+use crate::relay::Failure;
+use crate::relay::sampler::{Extent, RowSource, SampledRow, values_by_column};
 use crate::source::poll::{ColumnRole, ColumnUse, Rehearsal};
 use crate::source::table::{RowCondition, RowSelection};
 

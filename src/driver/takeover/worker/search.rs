@@ -15,7 +15,7 @@ use super::sample::{SCANNED_ROWS, TableSample};
 use super::topics::{is_internal, rank};
 use crate::config::Settings;
 use crate::model::{Partitioner, format_size, list_names, quantity};
-use crate::relay::event::OwnedRecord;
+use crate::relay::OwnedRecord;
 use crate::sink::{
     BrokerError, ConsumedRecord, ReadLimits, RecordRange, RecordStore, TimeWindow, TopicReader,
 };

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::rows::SampledRow;
 use crate::convert::Role;
 use crate::convert::comparison::fresh::{self, Freshness, FreshnessEvidence};
 use crate::convert::comparison::{Likeness, trace};
 use crate::model::{TraceParent, shell_word};
-use crate::relay::event::OwnedRecord;
+use crate::relay::OwnedRecord;
+use crate::relay::sampler::SampledRow;
 use crate::router::{Expression, MessageOptions};
 
 /// A way in which a message differs from the worker's record.

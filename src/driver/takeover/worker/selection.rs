@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::evidence::WorkerEvidence;
-use super::rows::SampledRow;
 use super::verdict::WorkerVerdict;
 use crate::model::{MappingOptions, Relation, list_names, quantity};
+use crate::relay::sampler::SampledRow;
 use crate::source::poll::{ColumnRole, NewRow, TimeFault, TimeTest};
 use crate::source::table::survey::ColumnKind;
 

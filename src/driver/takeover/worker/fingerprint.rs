@@ -9,7 +9,7 @@ use crate::convert::comparison::json::{self, Node, hash};
 use crate::convert::parse_written_time;
 use crate::model::binary_uuid::UuidOrder;
 use crate::model::{Relation, TypeOid, bytea};
-use crate::relay::event::OwnedRecord;
+use crate::relay::OwnedRecord;
 
 /// The limits on the tokens and documents that are kept of one row.
 const MAX_ROW_TOKENS: usize = 64;

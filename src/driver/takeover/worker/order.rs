@@ -8,9 +8,9 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use super::evidence::{WorkerEvidence, WrittenAt};
-use super::rows::SampledRow;
 use super::verdict::{Reason, WorkerVerdict};
 use crate::model::{MappingOptions, quantity};
+use crate::relay::sampler::SampledRow;
 use crate::router::MessageOptions;
 use crate::source::poll::{ColumnRole, ColumnUse};
 use crate::source::table::survey::ColumnKind;

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use super::fingerprint::RowPrint;
 use super::pairing::{Pairing, PairingOutcome, Wanted, content, size};
-use super::rows::{Extent, MAX_KINDS, RowSource, SampledRow, values_by_column};
 use crate::clock;
 use crate::convert::comparison::json::hash;
 use crate::model::{Column, Relation};
-use crate::relay::audit::unix_millis;
-use crate::relay::error::Failure;
-use crate::relay::replay::{Replay, SelectedRows, Selection, StoredEvents};
+use crate::relay::sampler::{
+    Extent, MAX_KINDS, RowSampler, RowSource, SampledRow, values_by_column,
+};
+use crate::relay::{Failure, StoredEvents};
 use crate::source::table::RowSelection;
 use crate::source::table::survey::ColumnKind;
 
@@ -78,23 +78,16 @@ pub(super) async fn read(
     pairing: &mut Pairing,
     unread: &mut Vec<String>,
 ) -> Result<Vec<TableSample>, Failure> {
-    let mut rows = Replay::open(config, &Selection::default()).await?;
+    let (mut sampler, tables) = RowSampler::open(config).await?;
     let (started_at, mut samples) = (clock::now(), Vec::new());
-    for table in &rows.tables {
+    for table in &tables {
         let (relation, name) = (&table.table.relation, table.table.name());
         let time_column = table.time_column.as_deref();
-        let mut sample = TableSample::new(relation.clone(), time_column, rows.tables.len());
-        let mut source = RowSource {
-            reader: &*rows.reader,
-            translator: &mut rows.translator,
-            table: &table.table,
-            max_bytes: SCANNED_BYTES / sample.tables,
-        };
+        let mut sample = TableSample::new(relation.clone(), time_column, tables.len());
+        let mut source = sampler.source(&table.table, SCANNED_BYTES / sample.tables);
 
         let is_complete = clock::elapsed(started_at) < TIME_LIMIT
-            && sample
-                .fill(&mut source, &select_delivered(table), pairing)
-                .await?;
+            && sample.fill(&mut source, &table.delivered, pairing).await?;
         if !is_complete {
             unread.push(format!(
                 "The search for delivered rows of {name} took too long."
@@ -119,26 +112,6 @@ fn is_kind_column(column: &Column) -> bool {
     let is_named = KIND_WORDS.split(' ').any(|word| name.contains(word))
         || ["name", "event"].contains(&name.as_str());
     is_named && matches!(kind, ColumnKind::Text | ColumnKind::Integer)
-}
-
-/// Selects the delivered rows, in an order that says which are the newest if the table has one.
-pub(super) fn select_delivered(table: &SelectedRows) -> RowSelection {
-    let order = &table.selection.order_by;
-    let mut columns = table.table.relation.columns.iter();
-    let first = columns.find(|column| order.first() == Some(&column.name));
-    let is_chronological = first.is_some_and(|column| {
-        let kind = ColumnKind::of(column.type_oid);
-        [
-            ColumnKind::Integer,
-            ColumnKind::Instant,
-            ColumnKind::LocalTime,
-        ]
-        .contains(&kind)
-    });
-    RowSelection {
-        conditions: Vec::from_iter(table.delivered_condition.clone()),
-        order_by: order.iter().filter(|_| is_chronological).cloned().collect(),
-    }
 }
 
 impl TableSample {
@@ -173,7 +146,7 @@ impl TableSample {
         let extent = source
             .visit(selection, limit, &mut |row| self.offer(row, pairing))
             .await?;
-        self.taken_at = unix_millis(clock::wall_time());
+        self.taken_at = clock::unix_millis();
 
         // A source may return fewer rows than it has, but not as few as this.
         if extent == Extent::Newest || self.offered >= CONSECUTIVE_ROWS {

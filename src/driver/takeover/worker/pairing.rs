@@ -10,8 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use super::fingerprint::{RecordPrint, RowPrint};
 use crate::config::ContextHeaders;
 use crate::convert::comparison::json::hash;
-use crate::relay::event::OwnedRecord;
-use crate::relay::event::ids::decode_id;
+use crate::relay::{OwnedRecord, decode_id};
 use crate::router::ID_HEADER;
 
 /// The total size of the records that are kept.

@@ -8,15 +8,12 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::rows::{RowSource, SampledRow};
-use super::sample::select_delivered;
 use crate::config::PollConfig;
 use crate::model::finding::Finding;
 use crate::model::{TableName, advice, list_names};
 use crate::ops::ConnectorStatus;
-use crate::relay::error::Failure;
-use crate::relay::event::OwnedRecord;
-use crate::relay::replay::{Replay, Selection, StoredEvents};
+use crate::relay::sampler::{RowSampler, SampledRow};
+use crate::relay::{Failure, OwnedRecord, StoredEvents};
 
 /// The limits on the rows of each table that are read.
 const MAX_ROWS: usize = 100;
@@ -40,20 +37,15 @@ async fn visit_messages(
     (which, limit): (Rows, usize),
     visit: &mut dyn FnMut(&TableName, Result<OwnedRecord, String>),
 ) -> Result<(), Failure> {
-    let mut replay = Replay::open(&StoredEvents::Polled(config), &Selection::default()).await?;
-    for selected in &replay.tables {
-        let mut selection = select_delivered(selected);
+    let (mut sampler, tables) = RowSampler::open(&StoredEvents::Polled(config)).await?;
+    for sampled in &tables {
+        let mut selection = sampled.delivered.clone();
         if which == Rows::Recent {
             selection.order_by.clear();
         }
 
-        let table = &selected.table;
-        let mut source = RowSource {
-            reader: &*replay.reader,
-            translator: &mut replay.translator,
-            table,
-            max_bytes: MAX_BYTES,
-        };
+        let table = &sampled.table;
+        let mut source = sampler.source(table, MAX_BYTES);
         let mut visit_row = |row: SampledRow| {
             if let Some(message) = row.message {
                 visit(table.name(), message);

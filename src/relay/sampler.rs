@@ -1,5 +1,7 @@
 //! Reads the newest rows that meet a condition, with their messages, within limits on rows, bytes
 //! and time.
+//!
+//! The drivers compare such samples with the records of an application's own worker.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,6 +10,8 @@ use tokio::time::timeout;
 
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::{OwnedRecord, event_from_row};
+use crate::relay::replay::{Replay, SelectedRows, Selection, StoredEvents};
+use crate::source::table::survey::ColumnKind;
 use crate::source::table::{FetchSize, RowCondition, RowSelection, Table, TableReader};
 use crate::translate::{EventTranslator, Position};
 use crate::{clock, convert};
@@ -15,61 +19,130 @@ use crate::{clock, convert};
 const FETCH_BYTES: usize = 1024 * 1024;
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 /// A column with more values than this is not searched for further ones.
-pub(super) const MAX_KINDS: usize = 64;
+pub(crate) const MAX_KINDS: usize = 64;
 /// The rows that one search for further values reads, and the time after which none is started.
 const KIND_ROWS: usize = 100;
 const KIND_SEARCH_TIME: Duration = Duration::from_secs(4);
 
 #[derive(Clone)]
-pub(super) struct SampledRow {
-    pub(super) id: String,
-    pub(super) values: Vec<Option<String>>,
+pub(crate) struct SampledRow {
+    pub(crate) id: String,
+    pub(crate) values: Vec<Option<String>>,
     /// The connector's message or the reason that it cannot be sent, unless the row is dropped.
-    pub(super) message: Option<Result<OwnedRecord, String>>,
+    pub(crate) message: Option<Result<OwnedRecord, String>>,
 }
 
 impl SampledRow {
-    pub(super) fn text(&self, column: usize) -> Option<&str> {
+    pub(crate) fn text(&self, column: usize) -> Option<&str> {
         self.values.get(column)?.as_deref()
     }
 
     /// Returns a time in Unix milliseconds. One without a zone counts as UTC.
-    pub(super) fn time(&self, column: usize) -> Option<i64> {
+    pub(crate) fn time(&self, column: usize) -> Option<i64> {
         Some(convert::unix_micros(self.text(column)?)? / 1000)
     }
 
     /// Returns a number that sorts as the column's integer or time does.
-    pub(super) fn number(&self, column: usize) -> Option<i128> {
+    pub(crate) fn number(&self, column: usize) -> Option<i128> {
         let text = self.text(column)?;
         let time = || convert::unix_micros(text).map(i128::from);
         text.parse().ok().or_else(time)
     }
 
-    pub(super) fn record(&self) -> Option<&OwnedRecord> {
+    pub(crate) fn record(&self) -> Option<&OwnedRecord> {
         self.message.as_ref()?.as_ref().ok()
     }
 }
 
 /// How many of the selected rows a read has visited.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Extent {
+pub(crate) enum Extent {
     All,
     Newest,
     /// The search took too long.
     Nothing,
 }
 
-pub(super) struct RowSource<'r> {
-    pub(super) reader: &'r dyn TableReader,
-    pub(super) translator: &'r mut EventTranslator,
-    pub(super) table: &'r Table,
+/// A connection to a connector's tables, with the translator that makes messages of their rows.
+pub(crate) struct RowSampler {
+    reader: Box<dyn TableReader>,
+    translator: EventTranslator,
+}
+
+/// One of the tables that a [`RowSampler`] has found.
+pub(crate) struct SampledTable {
+    pub(crate) table: Table,
+    /// The column that contains a row's creation time, if any.
+    pub(crate) time_column: Option<String>,
+    /// The delivered rows, in an order that says which are the newest if the table has one.
+    pub(crate) delivered: RowSelection,
+}
+
+impl RowSampler {
+    /// Connects, and finds the connector's tables.
+    ///
+    /// # Errors
+    /// Fails if the database cannot be read.
+    pub(crate) async fn open(
+        config: &StoredEvents<'_>,
+    ) -> Result<(Self, Vec<SampledTable>), Failure> {
+        let selection = Selection::default();
+        let replay = Box::pin(Replay::open(config, &selection)).await?;
+
+        let sampler = Self {
+            reader: replay.reader,
+            translator: replay.translator,
+        };
+        let tables = replay.tables.into_iter().map(|rows| SampledTable {
+            delivered: select_delivered(&rows),
+            table: rows.table,
+            time_column: rows.time_column,
+        });
+        Ok((sampler, tables.collect()))
+    }
+
+    /// Returns the source of one table's rows. `max_bytes` is the limit for each read.
+    pub(crate) fn source<'r>(&'r mut self, table: &'r Table, max_bytes: usize) -> RowSource<'r> {
+        RowSource {
+            reader: &*self.reader,
+            translator: &mut self.translator,
+            table,
+            max_bytes,
+        }
+    }
+}
+
+/// Selects the delivered rows, in an order that says which are the newest if the table has one.
+fn select_delivered(table: &SelectedRows) -> RowSelection {
+    let order = &table.selection.order_by;
+    let mut columns = table.table.relation.columns.iter();
+    let first = columns.find(|column| order.first() == Some(&column.name));
+    let is_chronological = first.is_some_and(|column| {
+        let kind = ColumnKind::of(column.type_oid);
+        [
+            ColumnKind::Integer,
+            ColumnKind::Instant,
+            ColumnKind::LocalTime,
+        ]
+        .contains(&kind)
+    });
+    RowSelection {
+        conditions: Vec::from_iter(table.delivered_condition.clone()),
+        order_by: order.iter().filter(|_| is_chronological).cloned().collect(),
+    }
+}
+
+pub(crate) struct RowSource<'r> {
+    reader: &'r dyn TableReader,
+    translator: &'r mut EventTranslator,
+    pub(crate) table: &'r Table,
     /// The limit for each read.
-    pub(super) max_bytes: usize,
+    max_bytes: usize,
 }
 
 impl RowSource<'_> {
     /// Visits up to `limit` of the selected rows, newest first.
-    pub(super) async fn visit(
+    pub(crate) async fn visit(
         &mut self,
         selection: &RowSelection,
         limit: usize,
@@ -137,7 +210,7 @@ impl RowSource<'_> {
 
     /// Visits some selected rows for each further value of the columns in `known`. Returns whether
     /// all values were found.
-    pub(super) async fn visit_other_kinds(
+    pub(crate) async fn visit_other_kinds(
         &mut self,
         selection: &RowSelection,
         known: Vec<(usize, BTreeSet<String>)>,
@@ -180,7 +253,7 @@ impl RowSource<'_> {
 }
 
 /// Returns the values that these rows have in each of the columns.
-pub(super) fn values_by_column(
+pub(crate) fn values_by_column(
     rows: &[SampledRow],
     columns: &[usize],
 ) -> Vec<(usize, BTreeSet<String>)> {

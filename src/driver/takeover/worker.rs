@@ -4,7 +4,7 @@
 //! The search does not assume that the connector's message options are right. It only reads, and is
 //! bounded in rows, bytes and time.
 //!
-//! - `rows` reads rows, and `sample` chooses among the delivered ones.
+//! - `sample` chooses among the delivered rows, which `relay::sampler` reads.
 //! - `topics` decides which topics to read first, and `search` reads their ends.
 //! - `fingerprint` reduces rows and records to hashes, by which `pairing` matches them.
 //! - `comparison` finds the differences within a pair.
@@ -20,7 +20,6 @@ mod fingerprint;
 mod mark;
 mod order;
 mod pairing;
-mod rows;
 mod sample;
 mod search;
 mod selection;
@@ -38,11 +37,8 @@ pub(crate) use destinations::{check_destinations, peek_delivered_row};
 pub(crate) use examination::examine_takeover;
 pub(crate) use verdict::{Reason, WorkerVerdict};
 
-use super::error::Failure;
-use super::event::OwnedRecord;
-use super::poll::peek_pending_rows;
-use super::replay::StoredEvents;
 use crate::model::{Relation, WorkerRecord};
+use crate::relay::{Failure, OwnedRecord, StoredEvents, peek_pending_rows};
 use crate::sink::{FixedPartition, RecordStore, partition_of};
 use comparison::Differences;
 use evidence::DeliveredRow;

@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 
 use super::evidence::{Queries, WorkerEvidence};
-use super::rows::{Extent, RowSource, SampledRow};
 use super::sample::{SCANNED_BYTES, find_kind_columns};
 use super::verdict::{Reason, WorkerVerdict};
 use super::{TableHistory, WorkerHistory, find_worker_records, mark, order, selection, zones};
@@ -11,10 +10,8 @@ use crate::clock;
 use crate::config::{OnRefusal, PollConfig};
 use crate::model::finding::Finding;
 use crate::model::{Cause, MappingOptions, RelationId};
-use crate::relay::audit::unix_millis;
-use crate::relay::error::Failure;
-use crate::relay::poll::{BacklogReport, PolledOutboxes};
-use crate::relay::replay::{Replay, Selection, StoredEvents};
+use crate::relay::sampler::{Extent, RowSampler, SampledRow};
+use crate::relay::{BacklogReport, Failure, PolledOutboxes, StoredEvents};
 use crate::router::{Expression, MessageOptions};
 use crate::source::poll::{DeadRow, DeadSelection, Rehearsal, TableMapping, is_claimed_status};
 
@@ -111,7 +108,7 @@ async fn examine_tables(
 ) -> Result<(), Failure> {
     // This session ends first, because the reader's transaction may take a pool's only connection.
     let tables = Box::pin(rehearse_tables(config, backlogs)).await?;
-    let mut replay = Replay::open(&StoredEvents::Polled(config), &Selection::default()).await?;
+    let (mut sampler, _) = RowSampler::open(&StoredEvents::Polled(config)).await?;
 
     for RehearsedTable {
         table,
@@ -136,12 +133,7 @@ async fn examine_tables(
         let kind_columns = find_kind_columns(relation);
         let order_by = Vec::from_iter(table.order_columns().into_iter().map(str::to_owned));
         let mut queries = Queries {
-            source: RowSource {
-                reader: &*replay.reader,
-                translator: &mut replay.translator,
-                table: table.table(),
-                max_bytes: SCANNED_BYTES,
-            },
+            source: sampler.source(table.table(), SCANNED_BYTES),
             order_by: &order_by,
             verdict: &mut *verdict,
         };
@@ -150,7 +142,7 @@ async fn examine_tables(
             rehearsal,
             created: table.created(),
             delivered: &history.delivered,
-            now: unix_millis(clock::wall_time()),
+            now: clock::unix_millis(),
             ready: queries
                 .read_pending(rehearsal.ready.as_ref(), &kind_columns)
                 .await?,
