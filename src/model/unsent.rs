@@ -1,6 +1,6 @@
 //! The reasons for which an event is confirmed or marked without being sent (rule R18).
 
-/// A reason for not sending an event. `docs/concepts/guarantees.md` names the proof that each relies on.
+/// A reason for not sending an event. `docs/reference/guarantees.md` names the proof that each relies on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum UnsentReason {
     /// This process has handled it on an earlier connection.

@@ -15,6 +15,12 @@ fn commands_are_paired_with_their_output_and_marked_blocks_are_skipped() {
 }
 
 #[test]
+fn diagrams_and_images_are_not_steps() {
+    let page = "```mermaid\nflowchart LR\n```\n\n![A terminal](terminal.svg)\n";
+    assert_eq!(parse_steps(page), Ok(vec![]));
+}
+
+#[test]
 fn block_that_is_neither_run_nor_marked_is_an_error() {
     for page in [
         "Run:\n\n    outboxd run\n",

@@ -43,6 +43,7 @@ impl<'s> Guide<'s> {
         for step in &mut steps {
             for (old, new) in replacements {
                 step.commands = step.commands.replace(old, new);
+                step.expected_output = step.expected_output.replace(old, new);
             }
         }
         Self {

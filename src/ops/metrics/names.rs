@@ -97,7 +97,7 @@ metrics! {
         names {
             /// Values of the label `topic` beyond the first 1000 share one series.
             EVENTS_DELIVERED = counter("outboxd_events_delivered_total", Unit::Count, "Events acknowledged by the broker, by topic");
-            /// See the [values of `reason`](../concepts/guarantees.md#events-that-are-not-sent).
+            /// See the [values of `reason`](../reference/guarantees.md#reasons-for-not-sending-an-event).
             /// The count includes dead letters, skipped events and skipped duplicates.
             UNSENT_EVENTS = counter("outboxd_unsent_events_total", Unit::Count, "Events and other changes that were confirmed, marked or left out without being sent, by reason");
             /// The label is `class`. `retry` is a broken connection and `rewind` a rejected record;

@@ -20,7 +20,7 @@ pub struct Step {
     pub expected_output: String,
 }
 
-/// Returns the steps to run, or the first code block that is neither run nor marked.
+/// Returns the steps to run, or the first code block that is neither run, marked nor a diagram.
 pub fn parse_steps(page: &str) -> Result<Vec<Step>, String> {
     let mut steps: Vec<Step> = Vec::new();
     let mut events = Parser::new(page).into_offset_iter();
@@ -53,6 +53,7 @@ pub fn parse_steps(page: &str) -> Result<Vec<Step>, String> {
         }
         match (language, last_step) {
             _ if preceding.starts_with(NOT_TESTED) => {}
+            ("mermaid", _) => {}
             ("text", Some(step)) => step.expected_output = text,
             ("sh", _) => {
                 steps.push(Step {
