@@ -42,7 +42,8 @@ pub(super) fn apply(cli: Command) -> Command {
         for command in members(&cli, names) {
             let name = command.get_name();
             let about = command.get_about().cloned().unwrap_or_default();
-            template += &format!("  {literal}{name:width$}{literal:#}  {about}\n");
+            let padding = " ".repeat(width - name.len());
+            template += &format!("  {literal}{name}{literal:#}{padding}  {about}\n");
         }
     }
     template += "\nRun `outboxd help COMMAND` for a command's options and exit codes.\n";

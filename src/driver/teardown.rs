@@ -209,7 +209,7 @@ impl Inventory {
         request: &TeardownRequest,
         output: &dyn Output,
     ) -> Result<(), CommandError> {
-        let refusals = self.refusals(request).join("\n    ");
+        let refusals = self.refusals(request).join("\n  ");
         if !request.should_apply {
             self.write_plan(&refusals, output);
             return Ok(());

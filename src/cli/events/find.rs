@@ -145,7 +145,7 @@ impl FindArgs {
             ));
         }
         for event in shown {
-            print_data(&format_event(event, values));
+            print_data(&format_event(event, values, screen));
             match (event.state.describe().map(spell), screen) {
                 (Some(clause), Some(screen)) => Screen::print(&render_item(screen, 3, &clause)),
                 (Some(clause), None) => print_data(&format_args!("   {clause}")),
@@ -231,7 +231,14 @@ fn to_json(connector: &str, LocatedEvent { event, state }: &LocatedEvent) -> Val
 }
 
 /// Formats an event's row and records, without its state.
-fn format_event(LocatedEvent { event, .. }: &LocatedEvent, values: &AvroValues) -> String {
+fn format_event(
+    LocatedEvent { event, .. }: &LocatedEvent,
+    values: &AvroValues,
+    screen: Option<Screen>,
+) -> String {
+    // A UUID, a table and a time do not fit into one row of a narrow terminal.
+    let is_narrow = screen.is_some_and(|screen| screen.width < 100);
+    let separator = if is_narrow { "\n   " } else { ", " };
     let row = match &event.row {
         Some(WrittenRow {
             table,
@@ -239,7 +246,7 @@ fn format_event(LocatedEvent { event, .. }: &LocatedEvent, values: &AvroValues) 
         }) => {
             let written_at = written_at.as_ref();
             let written_at = written_at.map_or(String::new(), |written_at| {
-                format!(", written {written_at}")
+                format!("{separator}written {written_at}")
             });
             format!("in {table}{written_at}")
         }

@@ -2,7 +2,8 @@
 
 use std::io::{self, BufRead, Write};
 
-use super::draft::{DraftSection, wrap};
+use super::draft::DraftSection;
+use crate::cli::terminal::{Screen, render_text};
 use crate::infer::setting::{Basis, Setting};
 use crate::router::MessageOptions;
 
@@ -24,8 +25,8 @@ pub(super) fn ask<'s>(
             Some((question, reasons)) => (format!("{question}?"), reasons),
             None => (setting.comment.clone(), ""),
         };
-        let lines = [wrap(&question), wrap(reasons)].concat();
-        writeln!(output, "\n{}", lines.join("\n"))?;
+        let text = format!("{question}\n{reasons}");
+        writeln!(output, "\n{}", wrap(text.trim_end()))?;
         let Some(answer) = read_answer(setting, input, output)? else {
             continue;
         };
@@ -36,6 +37,10 @@ pub(super) fn ask<'s>(
         setting.basis = Basis::Chosen;
     }
     Ok(())
+}
+
+fn wrap(text: &str) -> String {
+    Screen::stderr().map_or_else(|| text.to_owned(), |screen| render_text(screen, text))
 }
 
 fn read_answer(
@@ -80,7 +85,7 @@ pub(super) fn confirm(
     output: &mut impl Write,
 ) -> io::Result<bool> {
     let choices = if default { "Y/n" } else { "y/N" };
-    write!(output, "\n{} [{choices}] ", wrap(question).join("\n"))?;
+    write!(output, "\n{} [{choices}] ", wrap(question))?;
     output.flush()?;
     let mut line = String::new();
     let has_line = input.read_line(&mut line)? > 0;

@@ -25,15 +25,11 @@ pub(super) fn steps(
     let mut steps =
         vec!["# No broker has answered. You can watch the events without one:".to_owned()];
     if !is_set_up && driver::select(config).slot().is_some() {
-        steps.push(format!(
-            "outboxd setup {word} --apply     # creates the publication, and a slot if the table is empty"
-        ));
+        steps.push(format!("outboxd setup {word} --apply"));
     }
-    steps.push(format!(
-        "outboxd peek {word} --follow     # prints each new event, until Ctrl-C"
-    ));
-    steps.push(format!(
-        "# To deliver them, start the broker, or set its address in {name} (for Kafka, bootstrap.servers)."
-    ));
+    steps.push(format!("outboxd peek {word} --follow"));
+    steps.push(
+        "# To deliver them, start it, or set its address (Kafka: bootstrap.servers).".to_owned(),
+    );
     steps
 }

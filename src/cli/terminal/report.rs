@@ -12,8 +12,8 @@ use super::screen::{Screen, Tone, escape_controls};
 use super::text::{paint_label, render_after, render_rows};
 use crate::model::Fix;
 
-/// The rows for a report that needs no action.
-const HEALTHY_ROWS: usize = 12;
+/// The rows for a report that needs no action: twelve, without the notice that names the file.
+const HEALTHY_ROWS: usize = 11;
 
 /// The rows for any other: a standard terminal, without the command and the next prompt.
 const FAILING_ROWS: usize = 22;
