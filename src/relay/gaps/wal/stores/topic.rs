@@ -323,11 +323,14 @@ impl StateTopic<'_> {
 
     fn record(&self, topic: &str, kind: &str, is_named: bool) -> Result<TopicRecord> {
         let key = self.key(kind, is_named);
+        let id = (topic.to_owned(), key.to_string());
+        if let Some(record) = self.records.lock().get(&id) {
+            return Ok(record.clone());
+        }
+
         let record = TopicRecord::open(self.config, topic, &key).ok_or_else(|| {
             TransactionSetupError::Unsupported("the sink has no offsets topic".to_owned())
         })?;
-
-        let id = (topic.to_owned(), key.to_string());
         Ok(self.records.lock().entry(id).or_insert(record).clone())
     }
 
