@@ -1,12 +1,12 @@
 //! Caches a token and refreshes it in the background.
 
 use std::sync::{Arc, OnceLock, Weak, mpsc};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use tokio::sync::watch;
 
 use super::{Provider, Token, TokenError};
-use crate::model::{ExponentialBackoff, Renewal, scale_interval};
+use crate::model::{ExponentialBackoff, RateLimit, Renewal, scale_interval};
 
 /// A cached token that is refreshed automatically.
 ///
@@ -34,6 +34,8 @@ struct TokenState {
     /// The number of fetch attempts, successful or not.
     attempts: u64,
     error: Option<TokenError>,
+    /// Limits [`Tokens::replace_current`].
+    replacements: RateLimit,
 }
 
 /// The delay after the first failure. It doubles with each further failure.
@@ -106,6 +108,20 @@ impl Tokens {
         });
         if is_in_use {
             self.fetch_now();
+        }
+    }
+
+    /// Like [`Self::replace`], for a caller that cannot tell which token was rejected. It has an
+    /// effect at most once a minute.
+    pub(crate) fn replace_current(&self) {
+        let mut is_due = false;
+        self.0.state.send_if_modified(|state| {
+            is_due = state.replacements.check(Instant::now()).is_some();
+            false
+        });
+
+        if is_due && let Ok(token) = self.try_get() {
+            self.replace(&token);
         }
     }
 
@@ -285,6 +301,21 @@ mod tests {
         tokens.mark_rejected();
         let token = tokens.get().await.unwrap();
         assert_eq!(token.secret.expose_secret(), "second");
+    }
+
+    #[tokio::test]
+    async fn each_login_has_its_own_limit_on_replacements() {
+        for (file, tokens) in [file("first"), file("first")] {
+            tokens.get().await.unwrap();
+            std::fs::write(file.path(), "second").unwrap();
+
+            tokens.replace_current();
+            let token = tokens.get().await.unwrap();
+            assert_eq!(token.secret.expose_secret(), "second");
+
+            tokens.replace_current();
+            assert!(!tokens.0.state.borrow().is_rejected);
+        }
     }
 
     #[tokio::test]

@@ -9,12 +9,10 @@ mod fetching;
 mod native;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
-use parking_lot::Mutex;
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::types::RDKafkaResourceType;
 
@@ -27,10 +25,8 @@ use super::access::KafkaClientSettings;
 use super::blocking::run_blocking;
 use super::creation::TopicSettings;
 use super::pool::{IDLE_TIME, Pool};
-use crate::model::RateLimit;
 use crate::sink::driver::CHECK_TIMEOUT;
 use crate::sink::{BrokerError, BrokerErrorKind, KafkaOptions};
-use crate::token::Tokens;
 use connection::POLL_INTERVAL;
 use native::Request;
 
@@ -81,7 +77,8 @@ pub(super) fn with_reader<T>(
     if let (Err(error), Some(tokens)) = (&outcome, &settings.tokens)
         && error.kind == BrokerErrorKind::Sasl
     {
-        replace_rejected_token(tokens);
+        // A worker has no producer that would ask for another token.
+        tokens.replace_current();
     }
     outcome
 }
@@ -116,17 +113,6 @@ fn token_error(reason: impl std::fmt::Display) -> BrokerError {
     BrokerError {
         kind: BrokerErrorKind::Sasl,
         reasons: format!("outboxd.kafka.login: {reason}"),
-    }
-}
-
-/// Asks for another token, at most once a minute. A worker has no producer that would do so.
-fn replace_rejected_token(tokens: &Tokens) {
-    static LIMIT: LazyLock<Mutex<RateLimit>> = LazyLock::new(Mutex::default);
-
-    if LIMIT.lock().check(Instant::now()).is_some()
-        && let Ok(token) = tokens.try_get()
-    {
-        tokens.replace(&token);
     }
 }
 
@@ -253,7 +239,7 @@ mod tests {
     use secrecy::ExposeSecret;
 
     use super::*;
-    use crate::token::Provider;
+    use crate::token::{Provider, Tokens};
 
     const TIMEOUT: Duration = Duration::from_secs(60);
 
