@@ -1,5 +1,6 @@
 //! Caches a token and refreshes it in the background.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -185,6 +186,15 @@ impl TokenState {
 }
 
 impl TokensInner {
+    /// A panic would otherwise end the thread, and nothing would wake those who wait for a token.
+    fn fetch_catching_panic(&self) -> Result<Token, TokenError> {
+        catch_unwind(AssertUnwindSafe(|| self.fetch())).unwrap_or_else(|_| {
+            Err(TokenError::Missing {
+                what: "outboxd panicked, which is a bug that should be reported".to_owned(),
+            })
+        })
+    }
+
     fn fetch(&self) -> Result<Token, TokenError> {
         let Some(renewal) = &self.renewal else {
             return self.provider.fetch("");
@@ -215,7 +225,7 @@ fn refresh_loop(inner: &Weak<TokensInner>, requests: &mpsc::Receiver<()>) {
         let Some(inner) = inner.upgrade() else {
             return;
         };
-        match inner.fetch() {
+        match inner.fetch_catching_panic() {
             Ok(token) => {
                 if failures > 0 {
                     tracing::info!(
@@ -326,6 +336,17 @@ mod tests {
         std::fs::write(file.path(), "now").unwrap();
         let token = tokens.get().await.unwrap();
         assert_eq!(token.secret.expose_secret(), "now");
+    }
+
+    #[tokio::test]
+    async fn panic_is_a_failed_fetch() {
+        let renewal = Renewal::<Provider>::new(|_| panic!("planted"));
+        let tokens = Tokens::new(Provider::File("unread".into()), Some(renewal));
+
+        for _ in 0..2 {
+            let message = tokens.get().await.unwrap_err().to_string();
+            assert!(message.contains("panicked"), "{message}");
+        }
     }
 
     #[test]
