@@ -81,8 +81,9 @@ impl FormerSlot {
                     owner.name().unwrap_or_default()
                 ),
                 advice(format!(
-                    "to send them, run that connector with slot.name={name} and publication.name={publication} \
-                     until it has caught up; if the slot is then no longer needed: {drop_slot}"
+                    "do nothing if that connector is only restarting; otherwise, to send the events, run it with \
+                     slot.name={name} and publication.name={publication} until it has caught up; if the slot is then \
+                     no longer needed: {drop_slot}"
                 )),
             )
         };
