@@ -14,8 +14,9 @@ groups:
           runbook_url: <<runbooks>>/restart.md
           summary: outboxd is not responding.
           meaning: >-
-            No events are being delivered. With a replication slot, the server retains all WAL from
-            the slot's position, which can fill its disk within hours.
+            An instance is down, which may be only a standby. Unless another one is active, no events
+            are being delivered. With a replication slot, the server then retains all WAL from the
+            slot's position, which can fill its disk within hours.
           action: >-
             Check the container's last log lines, then restart it. Exit code 2 indicates a
             configuration error and code 3 a database problem; run "outboxd check FILE".
@@ -127,8 +128,9 @@ groups:
           runbook_url: <<runbooks>>/slot-lost.md
           summary: The slot of connector {{ $labels.connector }} is lost or missing.
           meaning: >-
-            Events after the slot's last position may not have been delivered. A new slot starts at
-            the current WAL position, not at the old one.
+            Events after the slot's last position may not have been delivered, and nothing is sent
+            until the slot is replaced. A recovery slot normally holds a position from the time at
+            which outboxd noticed the loss, so only the events before that need to be recovered.
           action: >-
             Stop any job that deletes outbox rows, because only rows that are still in the table can
             be sent again. Then run outboxd check FILE for the fix.
@@ -153,11 +155,12 @@ groups:
         labels: {severity: warn<<labels>>}
         annotations:
           runbook_url: <<runbooks>>/gap.md
-          summary: A gap of connector {{ $labels.connector }} has not been audited yet.
+          summary: A gap of connector {{ $labels.connector }} is not audited yet, or its audit could not rule out a loss.
           meaning: >-
-            Events may be missing. The audit waits for every transaction that could have written in
-            the gap, and needs the database and the broker. In the state unverified, no bypass was
-            observed, but a row has no record or a change may have hidden events; that expires after a day.
+            Events may be missing. In the state checking, the audit is waiting for the database, the
+            broker, or a transaction that could have written in the gap. In the state unverified, the
+            audit has run, but a row has no record or a change may have hidden events. That warning
+            ends after a day.
           action: >-
             Run outboxd gaps list FILE and the audit that it prints. If the state is checking, look
             for an old transaction, on PostgreSQL in pg_stat_activity and pg_prepared_xacts.

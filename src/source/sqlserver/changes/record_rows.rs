@@ -42,8 +42,8 @@ impl StoredRows {
     }
 }
 
-/// Returns the start of the `connector` value of a record's rows. The hash is that of `HASHBYTES`
-/// for an `nvarchar`, so that an operator can find the rows.
+/// Returns the start of the `connector` value of a record's rows. It is stored, so the hash must remain
+/// that of the name in UTF-16.
 fn record_key(connector: &str, record: &str) -> String {
     let name = Vec::from_iter(connector.encode_utf16().flat_map(u16::to_le_bytes));
     let [a, b, c, d, e, f, g, h, ..] = sha256(&name);
