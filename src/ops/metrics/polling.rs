@@ -170,6 +170,11 @@ impl QueueMetrics {
         self.backlog.lock().rejected_rows = rows;
     }
 
+    /// Records a takeover or a handover, which must not wait for the next count.
+    pub(crate) fn set_owned(&self, is_owned: bool) {
+        self.backlog.lock().is_ours = is_owned;
+    }
+
     pub(crate) fn set_count_refused(&self, is_refused: bool) {
         self.backlog.lock().is_refused = is_refused;
     }

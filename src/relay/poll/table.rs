@@ -527,6 +527,7 @@ impl PolledTable {
         }
 
         self.must_count = true;
+        self.metrics.set_owned(is_publishing);
         if is_publishing && self.mapping.cleans_up() {
             self.metrics.record_cleanup(clock::wall_time());
         } else {
