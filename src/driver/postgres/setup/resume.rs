@@ -66,7 +66,7 @@ pub(super) async fn resume(
         "the end of the WAL, because no position was held"
     };
     output.line(&format_args!("done: replication slot {name}, at {start}"));
-    output.line(&"    A running connector resumes within 30 s, and then audits the gap.");
+    output.line(&"    A running connector resumes within 30 s, and then audits the gap. Start one that has exited.");
     Ok(())
 }
 
