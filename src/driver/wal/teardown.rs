@@ -77,15 +77,16 @@ impl WalSurvey<'_> {
             }
         }
         let topics = Box::pin(self.store.find_records(database, &retired)).await?;
-        let has_debezium = topics.offsets.iter().any(|offset| offset.is_debeziums)
-            || self.store.has_named_topic() && !topics.unread.is_empty();
+        let has_debezium = topics.offsets.iter().any(|offset| offset.is_debeziums);
 
+        // The state is the proof of whose the slot is, so it must stay until that can be decided.
+        let is_unread = owner.is_none() && !state.is_known()
+            || self.store.has_named_topic() && !topics.unread.is_empty();
         let slots = find_slots(database, name).await?;
-        if owner.is_none() && !state.is_known() && !slots.is_empty() {
+        if is_unread && slots.iter().any(|(slot, _)| slot == name) {
             self.inventory.add_use(format!(
-                "it is unknown whose replication slot {name} is, because {} cannot be read; run this \
-                 again once it can. If nothing reads the slot, drop it with: {}",
-                state.place,
+                "it is unknown whose replication slot {name} is, because the offsets topic cannot be read; \
+                 run this again once it can. If nothing reads the slot, drop it with:\n    {}",
                 drop_slot_sql(name)
             ));
         }
@@ -397,7 +398,7 @@ const fn doubt_about_slot(
     } else if has_later_reader {
         Some("something else has moved it since outboxd stopped, or outboxd was killed")
     } else if has_debezium_offset {
-        Some("Debezium has an offset for it, or the offsets topic cannot be read")
+        Some("Debezium has an offset for it")
     } else {
         None
     }

@@ -168,6 +168,20 @@ async fn state_that_was_not_judged_is_not_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn unreadable_offsets_topic_leaves_the_slot_and_its_state() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut setup = wal_setup(&database);
+    setup.run_command("setup", &["--apply"]).assert_exit(0, &[]);
+    let before = dump_catalog(&database).await;
+
+    setup.set("offset.storage.topic", &database.name);
+    setup.set_kafka_address(&format!("127.0.0.1:{}", free_port()));
+    let output = apply(&setup, &["--discard-pending"]);
+    assert_refused(&output, "the offsets topic cannot be read");
+    assert_eq!(dump_catalog(&database).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn administrator_of_another_server_is_refused() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let other = DedicatedPostgres::start();

@@ -158,9 +158,15 @@ impl Database {
             rows => rows?,
         };
 
-        let names = stream.tables.iter().map(|outbox| &outbox.table.name);
-        let wanted = names.map(|name| options.tables.wanted_operations(name));
-        let wanted = wanted.fold(Operations::INSERTS, Operations::union);
+        // A table that is not listed can be an outbox's partition, or a former outbox.
+        let wanted = |id: RelationId| {
+            let tables = stream.tables.iter().map(|outbox| &outbox.table);
+            let is_listed = tables.clone().any(|table| table.id == id);
+            tables
+                .filter(|table| !is_listed || table.id == id)
+                .map(|table| options.tables.wanted_operations(&table.name))
+                .fold(Operations::INSERTS, Operations::union)
+        };
 
         let mut changes = 0_u64;
         let mut events = Vec::new();
@@ -253,14 +259,19 @@ fn is_event_message(message_head: &[u8], options: &SourceOptions) -> Result<bool
 }
 
 /// Returns the relation id from the first five bytes of a change, if its operation is wanted.
-fn parse_changed_relation(message_head: &[u8], wanted: Operations) -> Option<RelationId> {
-    let id = match message_head.split_first()? {
-        (b'I', id) => id,
-        (b'U', id) if wanted.updates => id,
-        (b'D', id) if wanted.deletes => id,
-        _ => return None,
+fn parse_changed_relation(
+    message_head: &[u8],
+    wanted: impl Fn(RelationId) -> Operations,
+) -> Option<RelationId> {
+    let (kind, id) = message_head.split_first()?;
+    let id = RelationId(u32::from_be_bytes(id.try_into().ok()?));
+    let is_wanted = match kind {
+        b'I' => true,
+        b'U' => wanted(id).updates,
+        b'D' => wanted(id).deletes,
+        _ => false,
     };
-    Some(RelationId(u32::from_be_bytes(id.try_into().ok()?)))
+    is_wanted.then_some(id)
 }
 
 #[cfg(test)]
