@@ -59,7 +59,8 @@ enum Brevity {
     /// Unknown results and notes have no fix.
     NoNeutralFixes,
     OneRowPerNeutral,
-    /// Warnings have one row too, but only beside a failure.
+    /// Warnings have no fix, unless they decide the verdict.
+    NoWarningFixes,
     OneRowPerWarning,
 }
 
@@ -98,6 +99,7 @@ impl TerminalReport {
             Brevity::NoOptionalDetails,
             Brevity::NoNeutralFixes,
             Brevity::OneRowPerNeutral,
+            Brevity::NoWarningFixes,
             Brevity::OneRowPerWarning,
         ] {
             let blocks = self.lay_out(screen, brevity);
@@ -126,13 +128,17 @@ impl TerminalReport {
         let mut problems = Vec::from_iter(&self.problems);
         problems.sort_by_key(|problem| Reverse(problem.tone));
         let has_failure = problems.iter().any(|problem| problem.tone == Tone::Bad);
+        let are_warnings_minor = has_failure || matches!(self.tone, Tone::Good | Tone::Neutral);
         for problem in problems {
             let complete = problem.render(screen);
             let shown = match problem.tone {
                 Tone::Neutral if brevity >= Brevity::OneRowPerNeutral => problem.render_row(screen),
                 Tone::Neutral if brevity >= Brevity::NoNeutralFixes => problem.render_text(screen),
-                Tone::Warning if brevity >= Brevity::OneRowPerWarning && has_failure => {
+                Tone::Warning if brevity >= Brevity::OneRowPerWarning && are_warnings_minor => {
                     problem.render_row(screen)
+                }
+                Tone::Warning if brevity >= Brevity::NoWarningFixes && are_warnings_minor => {
+                    problem.render_text(screen)
                 }
                 _ => complete.clone(),
             };

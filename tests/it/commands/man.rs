@@ -61,7 +61,9 @@ fn every_command_has_a_page_that_man_formats_without_warnings() {
     let row = help.lines().find(|line| line.starts_with("  OUTBOXD_LOG "));
     let row = row.expect("a row for OUTBOXD_LOG");
     assert!(main_page.contains(&format!("{row}\n")), "{main_page}");
+    // man pads the spaces of a full line.
     let nested_page = format("outboxd-dead-discard");
+    let nested_page = Vec::from_iter(nested_page.split_whitespace()).join(" ");
     for part in ["outboxd dead discard", "--reason", "outboxd manual"] {
         assert!(nested_page.contains(part), "{part}: {nested_page}");
     }
