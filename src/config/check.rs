@@ -32,7 +32,7 @@ pub(super) fn check(raw: &RawConfig, transforms: &Transforms, report: &mut Confi
             Some(option) if transforms.is_unused_router_option(option) => {
                 let message = format!("has no effect because {NO_ROUTER}");
                 let remedy =
-                    "list the event router in transforms and give its type, or remove this option";
+                    "list its transform in transforms and give its type, or remove this option";
                 report.warning(entry.origin(), &raw.display_key(key), message, remedy);
             }
             Some(option) => check_known_option(raw, key, entry, option, report),

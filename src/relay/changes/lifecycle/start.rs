@@ -52,7 +52,10 @@ impl<'c> ChangeRelay<'c> {
             return Err(Failure::NotYet(message));
         };
         if preflight.stored.is_none() && self.source.earlier_rows() != EarlierRows::LeftOut {
-            tracing::info!("No position is stored, so this is a first start.");
+            tracing::info!(
+                "No position is stored, so this is a first start. If the connector has run with other \
+                 brokers or settings, let it catch up with those."
+            );
         } else if preflight.stored.is_none() {
             tracing::warn!(
                 "No position is stored, so only events after {start} are sent. If the connector has run \
