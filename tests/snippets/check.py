@@ -44,7 +44,8 @@ class Case(unittest.TestCase):
         self.database = self.enterContext(psycopg.connect(self.url, autocommit=True))
         self.database.execute((PROJECT / "sql/outbox.sql").read_text())
 
-        self.execute("bash", "-ec", SNIPPETS["setup"])
+        # Without a broker, init exits with 1. The setup that follows fails unless it has written the file.
+        self.execute("bash", "-c", SNIPPETS["setup"])
         self.addCleanup(self.remove_connector)
 
     def remove_connector(self) -> None:
