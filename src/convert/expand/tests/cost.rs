@@ -79,8 +79,8 @@ fn with_large_stack(test: fn()) {
 #[test]
 fn ten_times_the_input_takes_about_ten_times_the_steps() {
     with_large_stack(|| {
-        let payloads: [(fn(usize) -> String, usize); 4] =
-            [(wide, 2000), (lines, 1000), (varied, 1024), (deep, 49)];
+        type Case = (fn(usize) -> String, usize);
+        let payloads: [Case; 4] = [(wide, 2000), (lines, 1000), (varied, 1024), (deep, 49)];
         for (payload, count) in payloads {
             for schemas in [false, true] {
                 let [small, large] = [count, count * 10].map(|count| {

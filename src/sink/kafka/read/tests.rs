@@ -136,7 +136,7 @@ fn interrupted_read_leaves_no_records_behind_and_can_be_continued() {
 #[tokio::test(flavor = "multi_thread")]
 async fn long_read_does_not_hold_up_a_lookup() {
     let (_cluster, settings) = cluster_with(&[("a", 3)]);
-    let (started, mut has_started) = tokio::sync::mpsc::unbounded_channel();
+    let (started, mut has_started) = tokio::sync::mpsc::channel(1);
     let (release, released) = std::sync::mpsc::channel();
     let long_read = shared::run(
         settings.clone(),
@@ -144,8 +144,9 @@ async fn long_read_does_not_hold_up_a_lookup() {
         TEST_TIMEOUT,
         move |operation| {
             fetch(operation, &mut operation.plan(&whole("a"))?, &mut |_| {
-                started.send(()).unwrap();
-                ControlFlow::Break(released.recv_timeout(TEST_TIMEOUT).unwrap())
+                started.try_send(()).unwrap();
+                released.recv_timeout(TEST_TIMEOUT).unwrap();
+                ControlFlow::Break(())
             })
         },
     );
