@@ -11,17 +11,14 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use self::changes::StreamDecoder;
-use super::cursor::StreamCursor;
-use super::relations::{SessionCatalog, UnappliedRelations};
+use super::relations::SessionCatalog;
 use crate::config::PostgresSettings;
 use crate::model::{ConfirmedLsn, Lsn};
 use crate::relay::error::Failure;
-use crate::relay::event::{OwnedRecord, translation};
-use crate::relay::run_id::new_run_id;
+use crate::relay::event::OwnedRecord;
 use crate::source::postgres::walmsg::{self, WalMessage};
 use crate::source::postgres::{
-    Database, Inbound, KnownOutboxes, ReplicationStream, SlotCopy, SourceError, SourceOptions,
-    StreamEvent,
+    Database, Inbound, ReplicationStream, SlotCopy, SourceError, SourceOptions, StreamEvent,
 };
 use crate::translate::Operation;
 
@@ -81,21 +78,13 @@ pub(in crate::relay) async fn peek_copy(
     on_event: &mut dyn FnMut(PendingEvent) -> ControlFlow<()>,
 ) -> Result<(), Failure> {
     let source = &config.source;
-    let mut translator = translation::translator(config, &new_run_id().to_string())?;
     let facts = database.stream_facts(source).await?;
-    let outboxes = KnownOutboxes::from_outboxes(&facts.tables);
-    translator.register_outboxes(outboxes.ids());
+    let changes = StreamDecoder::new(config, &facts)?;
     let (stream, inbound) = copy.read(source).await?;
     let reader = SlotReader {
         source,
         database,
-        changes: StreamDecoder {
-            tables: &source.tables,
-            translator,
-            outboxes,
-            unapplied: UnappliedRelations::default(),
-            cursor: StreamCursor::default(),
-        },
+        changes,
     };
     reader.read_until(end, stream, inbound, on_event).await
 }

@@ -1,15 +1,17 @@
 //! Turns pgoutput messages into the records that they would produce.
 
 use super::PendingEvent;
+use crate::config::PostgresSettings;
 use crate::model::{Lsn, Relation, TableSelection};
 use crate::relay::error::{EventLocation, Failure};
-use crate::relay::event::OwnedRecord;
+use crate::relay::event::{OwnedRecord, translation};
+use crate::relay::run_id::new_run_id;
 use crate::relay::wal::cursor::StreamCursor;
 use crate::relay::wal::events;
 use crate::relay::wal::relations::{Catalog, UnappliedRelations, apply_relation};
 use crate::source::postgres::pgoutput::{self, Message};
 use crate::source::postgres::walmsg::XLogData;
-use crate::source::postgres::{KnownOutboxes, SourceError};
+use crate::source::postgres::{KnownOutboxes, SourceError, StreamFacts};
 use crate::translate::{Event, EventTranslator, Position};
 
 /// The state that carries over from one message of a stream to the next.
@@ -21,7 +23,22 @@ pub(super) struct StreamDecoder<'s> {
     pub(super) cursor: StreamCursor,
 }
 
-impl StreamDecoder<'_> {
+impl<'s> StreamDecoder<'s> {
+    /// Creates the decoder of a stream that has not begun, for the outboxes in `facts`.
+    pub(super) fn new(config: &'s PostgresSettings, facts: &StreamFacts) -> Result<Self, Failure> {
+        let mut translator = translation::translator(config, &new_run_id().to_string())?;
+        let outboxes = KnownOutboxes::from_outboxes(&facts.tables);
+        translator.register_outboxes(outboxes.ids());
+
+        Ok(Self {
+            tables: &config.source.tables,
+            translator,
+            outboxes,
+            unapplied: UnappliedRelations::default(),
+            cursor: StreamCursor::default(),
+        })
+    }
+
     /// Returns an event for each record that the message would produce.
     pub(super) async fn read(
         &mut self,

@@ -12,19 +12,17 @@ use crate::model::finding::Finding;
 use crate::model::{SlotName, list_names, scale_interval};
 use crate::relay::delivery::ack::{AckWindow, Limits};
 use crate::relay::error::Failure;
-use crate::relay::event::{FollowQueue, FollowUpdate, translation};
-use crate::relay::run_id::new_run_id;
-use crate::relay::wal::cursor::StreamCursor;
+use crate::relay::event::{FollowQueue, FollowUpdate};
 use crate::relay::wal::findings::following::{
     check_capacity, check_standby_names, check_visibility,
 };
-use crate::relay::wal::relations::{SessionCatalog, UnappliedRelations};
+use crate::relay::wal::relations::SessionCatalog;
 use crate::source::postgres::findings::{diagnose_login, diagnose_replication_login};
 use crate::source::postgres::lock_wait::with_blocker_reports;
 use crate::source::postgres::walmsg::{self, WalMessage};
 use crate::source::postgres::{
-    CapturedTable, Database, FollowerSession, Inbound, KnownOutboxes, LastInspection,
-    ReplicationStream, SourceError, SourceOptions, StreamEvent, check_accepts_connections,
+    CapturedTable, Database, FollowerSession, Inbound, LastInspection, ReplicationStream,
+    SourceError, SourceOptions, StreamEvent, check_accepts_connections,
 };
 
 /// The interval at which the server is checked, and the temporary slot is advanced.
@@ -53,9 +51,7 @@ pub(crate) async fn follow(
     let standbys = database.standbys(&source.slot).await?;
     refuse(check_standby_names(&standbys.synchronous))?;
 
-    let mut translator = translation::translator(config, &new_run_id().to_string())?;
-    let outboxes = KnownOutboxes::from_outboxes(&facts.tables);
-    translator.register_outboxes(outboxes.ids());
+    let changes = StreamDecoder::new(config, &facts)?;
 
     let slot = SlotName::for_follower();
     let (stream, inbound) = Box::pin(start_stream(source, &database, &slot, follower)).await?;
@@ -81,13 +77,7 @@ pub(crate) async fn follow(
         database,
         slot,
         follower,
-        changes: StreamDecoder {
-            tables: &source.tables,
-            translator,
-            outboxes,
-            unapplied: UnappliedRelations::default(),
-            cursor: StreamCursor::default(),
-        },
+        changes,
         window: AckWindow::new(Limits {
             events: 0,
             bytes: 0,
@@ -166,7 +156,7 @@ impl CommitReader<'_> {
             match check? {
                 FollowCheck::Continue => outcome?,
                 FollowCheck::Blind(finding) => {
-                    // The events from before the change may still be on their way. The finding also
+                    // The events from before the change may still be unread. The finding also
                     // explains an error of the stream.
                     if outcome.is_ok() {
                         let _ = self.read_until_check(&mut stream, &mut inbound).await;
