@@ -368,8 +368,8 @@ mod tests {
         let healthy = render(Finding::ok("Well."));
         assert!(healthy.starts_with("✓ a can start\n\nunknown: cannot tell"));
         assert_eq!(
-            render(Finding::error("Bad.", Fix::Do("mend it".to_owned()))),
-            "✗ a cannot start\n\nerror: Bad.\n  -> mend it"
+            render(Finding::error("Bad.", Fix::Do("fix it".to_owned()))),
+            "✗ a cannot start\n\nerror: Bad.\n  -> fix it"
         );
     }
 

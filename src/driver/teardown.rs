@@ -155,7 +155,8 @@ impl Inventory {
         }
 
         for unread in search.unread {
-            let (topic, reason) = (unread.topic, unread.reason);
+            let topic = unread.topic;
+            let reason = unread.reason;
             if unread.is_store {
                 self.add_loss(format!("the state in topic {topic} cannot be read"));
             }

@@ -147,7 +147,8 @@ async fn add_notifiers(
 
     let mut drop_object = |what: String, statement: String, is_owned: bool| {
         let sql = Database::with_lock_timeout(&statement);
-        let (sessions, batch) = (Rc::clone(sessions), sql.clone());
+        let sessions = Rc::clone(sessions);
+        let batch = sql.clone();
         let action = async move {
             let change = async |database: &Database| database.change(&batch).await;
             sessions.run(change).await

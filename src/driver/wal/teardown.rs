@@ -139,7 +139,8 @@ impl WalSurvey<'_> {
             return;
         }
 
-        let (sessions, name) = (Rc::clone(&self.sessions), name.clone());
+        let sessions = Rc::clone(&self.sessions);
+        let name = name.clone();
         let action = async move {
             let drop_slot = async |database: &Database| database.drop_slot(&name).await;
             sessions.run(drop_slot).await
@@ -234,7 +235,8 @@ impl WalSurvey<'_> {
 
         let options = self.config.source.with_publication(name);
         let sql = state_removal_sql(&options, retired, is_dropped);
-        let (sessions, statement) = (Rc::clone(&self.sessions), sql.clone());
+        let sessions = Rc::clone(&self.sessions);
+        let statement = sql.clone();
         let action = async move {
             let remove =
                 async |database: &Database| database.remove_state(&options, &statement).await;
