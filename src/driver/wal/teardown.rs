@@ -135,7 +135,7 @@ impl WalSurvey<'_> {
             self.inventory
                 .add_unknown_backlog(format!("replication slot {other} holds a position"));
         } else if !slots.is_empty() {
-            if let Err(error) = Box::pin(self.add_backlog()).await {
+            if let Err(error) = Box::pin(self.add_backlog(state)).await {
                 self.inventory.add_unknown_backlog(error);
             }
         } else if state.has_begun() || has_waited {
@@ -145,11 +145,11 @@ impl WalSurvey<'_> {
     }
 
     /// Adds the events in the slot, and the gaps that the next start would open.
-    async fn add_backlog(&mut self) -> Result<(), SourceError> {
+    async fn add_backlog(&mut self, state: &WalState) -> Result<(), SourceError> {
         let source = &self.config.source;
         let database = &self.sessions.first;
         let mut stream = database.stream_facts(source).await?;
-        let state = self.store.attach(database, &mut stream).await?;
+        state.attach_to(&mut stream, &source.slot);
         match database.slot_backlog(&stream, source).await?.count {
             Pending::AtLeast(0) => self
                 .inventory
