@@ -1,8 +1,10 @@
 //! Matches large numbers of rows with records, using 18 bytes per row that its id identifies.
 
-use std::collections::{HashMap, HashSet};
-use std::ops::Range;
+mod checksums;
 
+use std::collections::{HashMap, HashSet};
+
+use self::checksums::Checksums;
 use super::Counts;
 use super::entry::{Flag, RowEntry};
 use super::proof::{Digest, Evidence, RecordOrigin};
@@ -31,32 +33,6 @@ pub(super) struct Ledger {
     strays: HashMap<Digest, String>,
     records_without_row: u64,
     records_without_id: u64,
-}
-
-/// The rows that their id does not identify, each with its
-/// [checksum](crate::translate::EventTranslator::origin_checksum), sorted.
-#[derive(Default)]
-struct Checksums(Vec<(Digest, u32)>);
-
-impl Checksums {
-    /// Returns the indexes of the entries for such a row with this checksum.
-    fn find(&self, row: Digest, checksum: Option<u32>) -> Range<usize> {
-        let Some(entry) = checksum.map(|checksum| (row, checksum)) else {
-            return 0..0;
-        };
-        let start = self.0.partition_point(|other| *other < entry);
-        start..self.0.partition_point(|other| *other <= entry)
-    }
-
-    fn contains(&self, row: Digest, checksum: Option<u32>) -> bool {
-        !self.find(row, checksum).is_empty()
-    }
-
-    /// Returns whether the row has this checksum, or needs none.
-    fn accepts(&self, row: Digest, checksum: Option<u32>) -> bool {
-        let is_listed = self.0.binary_search_by_key(&row, |(row, _)| *row).is_ok();
-        !is_listed || self.contains(row, checksum)
-    }
 }
 
 /// A subset of all ids. An audit of more rows than fit in memory takes one pass per shard.
@@ -133,10 +109,9 @@ impl Ledger {
         Self { values, ..self }
     }
 
-    pub(super) fn with_checksums(self, mut checksums: Vec<(Digest, u32)>) -> Self {
-        checksums.sort_unstable();
+    pub(super) fn with_checksums(self, checksums: Vec<(Digest, u32)>) -> Self {
         Self {
-            checksums: Checksums(checksums),
+            checksums: Checksums::new(checksums),
             ..self
         }
     }
