@@ -26,6 +26,9 @@ pub struct InvalidName {
 pub struct SlotName(String);
 
 impl SlotName {
+    /// The start of the names of the temporary slots of `outboxd peek --follow`.
+    pub(crate) const FOLLOWER_PREFIX: &'static str = "outboxd_follow_";
+
     /// Validates the name against PostgreSQL's rules.
     ///
     /// # Errors
@@ -77,7 +80,8 @@ impl SlotName {
 
     /// Returns a new name for the temporary slot of `outboxd peek --follow`.
     pub(crate) fn for_follower() -> Self {
-        Self(format!("outboxd_follow_{}", uuid::Uuid::new_v4().simple()))
+        let suffix = uuid::Uuid::new_v4().simple();
+        Self(format!("{}{suffix}", Self::FOLLOWER_PREFIX))
     }
 
     /// The hash separates long names that begin alike, and avoids the names of other slots.

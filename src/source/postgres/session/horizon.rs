@@ -2,7 +2,7 @@
 
 use postgres_protocol::escape::escape_identifier;
 
-use crate::model::Lsn;
+use crate::model::{Lsn, SlotName};
 use crate::source::postgres::stream::pgoutput::Xid;
 use crate::source::postgres::stream::session_settings;
 use crate::source::postgres::{Database, OutboxFacts, SourceError, SourceOptions};
@@ -28,7 +28,10 @@ pub struct Horizon {
 /// A new slot inherits the oldest existing slot's `catalog_xmin`
 /// (`GetOldestSafeDecodingTransactionId`), so if other slots exist, the comparison with
 /// `catalog_xmin` is unreliable without the slot marker. The slot of `peek --follow` must not suppress it.
-const HORIZON_QUERY: &str = "
+fn horizon_query() -> String {
+    let follower_prefix = SlotName::FOLLOWER_PREFIX;
+    format!(
+        "
 WITH publication AS (SELECT oid, xmin FROM pg_catalog.pg_publication WHERE pubname = $1),
      parts AS (
         SELECT 0::oid AS part, xmin AS made_by FROM publication
@@ -40,7 +43,7 @@ WITH publication AS (SELECT oid, xmin FROM pg_catalog.pg_publication WHERE pubna
             ON m.classoid = 'pg_catalog.pg_publication'::regclass AND m.objoid = p.oid
         WHERE position($3 in m.description) > 0),
      slots AS (SELECT slot_name = $2 AS is_ours, catalog_xmin FROM pg_catalog.pg_replication_slots
-               WHERE catalog_xmin IS NOT NULL AND slot_name !~ '^outboxd_follow_'),
+               WHERE catalog_xmin IS NOT NULL AND slot_name !~ '^{follower_prefix}'),
      since AS (
         SELECT (SELECT bool_or(pg_catalog.age(parts.made_by) < pg_catalog.age(mark.made_by))
                 FROM parts, mark) AS mark,
@@ -51,7 +54,9 @@ SELECT pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::text,
        (SELECT string_agg(part || ':' || made_by::text, ' ' ORDER BY part) FROM parts),
        coalesce(since.mark, false),
        coalesce(since.slot AND coalesce(since.mark, (SELECT bool_and(is_ours) FROM slots)), false)
-FROM since";
+FROM since"
+    )
+}
 
 impl Database {
     /// Returns the server's current horizon.
@@ -69,7 +74,7 @@ impl Database {
         let row = self
             .query_one(
                 OPERATION,
-                HORIZON_QUERY,
+                &horizon_query(),
                 &[&publication, &options.slot.as_str(), &marker],
             )
             .await?;

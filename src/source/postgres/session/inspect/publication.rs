@@ -165,29 +165,38 @@ impl PublicationFacts {
         role: Option<&str>,
     ) -> Result<Option<Self>, SourceError> {
         const OPERATION: &str = "looking up the publication";
+        let follower_prefix = SlotName::FOLLOWER_PREFIX;
+        // A transaction older than the slot's catalog_xmin is visible to every snapshot
+        // that the slot can need. If other slots exist, a new slot inherits the oldest
+        // catalog_xmin (`GetOldestSafeDecodingTransactionId`), so a newer transaction is
+        // inconclusive.
+        let sql = format!(
+            "SELECT p.puballtables, p.pubinsert, p.pubupdate, p.pubdelete, p.pubviaroot,
+                    coalesce(pg_catalog.pg_has_role(r.oid, p.pubowner, 'USAGE'), false),
+                    (SELECT description FROM pg_catalog.pg_description WHERE objoid = p.oid AND classoid = p.tableoid),
+                    (SELECT CASE
+                         WHEN pg_catalog.age(p.xmin) > pg_catalog.age(s.catalog_xmin) THEN true
+                         WHEN NOT EXISTS (SELECT FROM pg_catalog.pg_replication_slots other
+                                          WHERE other.slot_name <> s.slot_name AND other.catalog_xmin IS NOT NULL
+                                            AND other.slot_name !~ '^{follower_prefix}') THEN false
+                     END
+                     FROM pg_catalog.pg_replication_slots s WHERE s.slot_name = $2),
+                    p.pubtruncate, coalesce(to_jsonb(p) ->> 'pubgencols' = 's', false)
+             FROM pg_catalog.pg_publication p
+             LEFT JOIN pg_catalog.pg_roles r ON r.rolname = coalesce($3::text, current_user::text)
+             WHERE p.pubname = $1"
+        );
+
         let publication = &options.publication;
         let rows = database
             .query_repeated(
                 OPERATION,
-                // A transaction older than the slot's catalog_xmin is visible to every snapshot
-                // that the slot can need. If other slots exist, a new slot inherits the oldest
-                // catalog_xmin (`GetOldestSafeDecodingTransactionId`), so a newer transaction is
-                // inconclusive.
-                "SELECT p.puballtables, p.pubinsert, p.pubupdate, p.pubdelete, p.pubviaroot,
-                        coalesce(pg_catalog.pg_has_role(r.oid, p.pubowner, 'USAGE'), false),
-                        (SELECT description FROM pg_catalog.pg_description WHERE objoid = p.oid AND classoid = p.tableoid),
-                        (SELECT CASE
-                             WHEN pg_catalog.age(p.xmin) > pg_catalog.age(s.catalog_xmin) THEN true
-                             WHEN NOT EXISTS (SELECT FROM pg_catalog.pg_replication_slots other
-                                              WHERE other.slot_name <> s.slot_name AND other.catalog_xmin IS NOT NULL
-                                                AND other.slot_name !~ '^outboxd_follow_') THEN false
-                         END
-                         FROM pg_catalog.pg_replication_slots s WHERE s.slot_name = $2),
-                        p.pubtruncate, coalesce(to_jsonb(p) ->> 'pubgencols' = 's', false)
-                 FROM pg_catalog.pg_publication p
-                 LEFT JOIN pg_catalog.pg_roles r ON r.rolname = coalesce($3::text, current_user::text)
-                 WHERE p.pubname = $1",
-                &[Some(publication.as_str()), Some(options.slot.as_str()), role],
+                &sql,
+                &[
+                    Some(publication.as_str()),
+                    Some(options.slot.as_str()),
+                    role,
+                ],
             )
             .await?;
         let Some(row) = rows.first() else {
