@@ -71,6 +71,7 @@ pub use event::{CREATED_AT_COLUMN, EventDocument, PARTITION_KEY};
 pub(crate) use event::{DOCUMENT_COLUMN, insertion_number};
 pub use key::{KeyPaths, PartitionKey};
 pub use lease::Lease;
+pub(crate) use lease_document::{FoundLease, LEASE_DURATION};
 pub(crate) use mapping::{MODIFIED_AT, SYSTEM_PROPERTIES};
 pub use options::{CosmosOptions, OutboxOptions, PropertyNames};
 pub use outbox::{EventBatch, Outbox};

@@ -8,7 +8,7 @@ use super::conformity::ConformityWatch;
 use super::exclusions::Exclusions;
 use super::expiry::ExpiryWarnings;
 use super::lease::AutoRenewedLease;
-use super::lease_document::{FreeLease, LeaseDocument};
+use super::lease_document::{FoundLease, LeaseDocument};
 use super::throughput::ThroughputLimit;
 use super::{
     Account, BacklogStats, CREATED_AT_COLUMN, ClientOptions, Container, CosmosError, CosmosOptions,
@@ -293,11 +293,11 @@ impl Database {
         Ok(())
     }
 
-    /// Returns the lease documents that exist and have no holder.
-    pub(crate) async fn free_leases(&self) -> Result<Vec<FreeLease>, CosmosError> {
+    /// Returns the lease documents that exist.
+    pub(crate) async fn find_leases(&self) -> Result<Vec<FoundLease>, CosmosError> {
         let mut leases = Vec::new();
         for document in self.lease.documents() {
-            leases.extend(document.find_free().await?);
+            leases.extend(document.find().await?);
         }
         Ok(leases)
     }

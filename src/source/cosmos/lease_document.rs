@@ -8,7 +8,7 @@ use super::key::{KeyPaths, PartitionKey};
 use super::{Container, CosmosError, FetchedDocument, PatchOperation, PatchOutcome};
 
 /// The lease expires if it is not renewed within this time.
-const LEASE_DURATION: Duration = Duration::from_secs(30);
+pub(crate) const LEASE_DURATION: Duration = Duration::from_secs(30);
 
 /// The address and format of a lease document.
 #[derive(Clone)]
@@ -26,6 +26,15 @@ pub(super) struct StoredLease {
     pub(super) etag: String,
     /// The holder, or `None` if the lease has expired or was released.
     pub(super) holder: Option<String>,
+}
+
+/// A lease document that exists.
+pub(crate) enum FoundLease {
+    Free(Box<FreeLease>),
+    /// Its holder runs, or was killed so recently that the lease has not expired.
+    Held {
+        id: String,
+    },
 }
 
 /// A lease document that no instance held when it was read.
@@ -98,12 +107,16 @@ impl LeaseDocument {
         Ok(self.read().await?.and_then(|lease| lease.holder))
     }
 
-    /// Returns the lease if it exists and has no holder.
-    pub(super) async fn find_free(&self) -> Result<Option<FreeLease>, CosmosError> {
-        let lease = self.read().await?.filter(|lease| lease.holder.is_none());
-        Ok(lease.map(|lease| FreeLease {
-            document: self.clone(),
-            etag: lease.etag,
+    /// Returns the lease if it exists.
+    pub(super) async fn find(&self) -> Result<Option<FoundLease>, CosmosError> {
+        Ok(self.read().await?.map(|lease| match lease.holder {
+            Some(_) => FoundLease::Held {
+                id: self.id.clone(),
+            },
+            None => FoundLease::Free(Box::new(FreeLease {
+                document: self.clone(),
+                etag: lease.etag,
+            })),
         }))
     }
 

@@ -366,3 +366,22 @@ async fn cosmos_lease_is_removed_once_it_is_free() {
     apply(&setup, &[]).assert_exit(0, &["removed: lease document outboxd-lease-"]);
     assert_eq!(cosmos.documents().await.len(), documents);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cosmos_lease_of_killed_instance_is_listed_and_kept_until_it_expires() {
+    let cosmos = MockCosmos::start(1, &[]);
+    let mut setup = cosmos.connector_setup();
+    setup.set("outboxd.sink.type", "stdout");
+    let id = "outboxd-lease-OutboxEvent";
+    let lease = json!({"id": id, "OrderId": id, "Type": "OutboxdLease", "Holder": "killed"});
+    cosmos.insert_documents(&[lease]).await;
+
+    let listing = setup.run_command("teardown", &[]);
+    listing.assert_exit(0, &["would keep: lease document outboxd-lease-"]);
+    assert_refused(&apply(&setup, &["--discard-pending"]), "was killed");
+    assert_eq!(cosmos.documents().await.len(), 1);
+
+    cosmos.send_control("clock", json!({"advance": 31})).await;
+    apply(&setup, &[]).assert_exit(0, &["removed: lease document outboxd-lease-"]);
+    assert!(cosmos.documents().await.is_empty());
+}
