@@ -180,6 +180,9 @@ impl Runbook {
             let block_lines = lines.by_ref().take_while(|line| line.trim() != "```");
             let code: String = block_lines.collect();
             text.push_str(&self.render_block(kind, &code, variables));
+
+            let indent = line.strip_suffix(line.trim_start()).unwrap_or_default();
+            text.push_str(indent);
             text.push_str("```\n");
         }
         text
@@ -326,6 +329,18 @@ mod tests {
         let expected = "\n\n```text\nexport PGHOST='db 1'\nexport PGUSER=";
         assert!(text("slot-inactive").contains(expected));
         assert!(!text("throttling").contains("export PGHOST"));
+    }
+
+    #[test]
+    fn code_block_in_a_list_keeps_its_indentation() {
+        let text = "# X\n\n1. Run:\n\n   ```sh\n   true\n   ```\n\n2. Wait.\n";
+        let runbook = Runbook {
+            name: "x",
+            page: "x",
+            section: None,
+            text,
+        };
+        assert_eq!(runbook.text(&RunbookVariables::new()), text);
     }
 
     #[test]

@@ -33,8 +33,8 @@ pub(in crate::cli) fn render_markdown(
     page.rows.join("\n").trim_end().to_owned()
 }
 
-/// Indents each closing fence like the opening one. A runbook's text has them at the margin, where a
-/// fence within a list would open another block.
+/// Indents the lines of each code block like its opening fence. Within a list, a line at the margin
+/// would end the block.
 fn align_fences(markdown: &str) -> String {
     let mut aligned = String::new();
     let mut open_indent: Option<&str> = None;
