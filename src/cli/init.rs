@@ -100,7 +100,7 @@ enum Mode {
 /// The environment variable for the database's password or key, and its value.
 type Secret<'a> = (&'static str, Option<&'a SecretString>);
 
-const READ_QUESTION: &str = "May init read your worker's newest records from Kafka? It then writes the options that reproduce them. It sends nothing and commits no offsets.";
+const READ_QUESTION: &str = "If a worker has been sending these rows, may init read its newest records from Kafka? It then writes the options that reproduce them. It sends nothing and commits no offsets.";
 
 fn lease_setting() -> Setting {
     Setting::new(MappingOptions::LEASE_TABLE, MappingOptions::SUGGESTED_LEASE_TABLE).explain(
@@ -388,7 +388,8 @@ impl InitArgs {
             notes.push(rows.apply(draft, answer.transpose()? == Some(true)));
         }
         if !has_records && draft.guesses().contains(&"key") {
-            notes.extend(table.key_warning(addressing));
+            let warning = table.key_warning(addressing);
+            notes.extend(warning.map(|warning| format!("warning: {warning}")));
         }
         let unsent = table.describe_unsent(&draft.0).filter(|_| !has_records);
         for note in table.id_warning().into_iter().chain(unsent) {
@@ -421,12 +422,12 @@ impl InitArgs {
 fn offer_envelope(draft: &mut ConfigDraft) -> Option<String> {
     let setting = draft.find_mut(MessageOptions::VALUE)?;
     let payload = setting.value.clone()?;
-    let question = format!("Does your worker send {payload} as it is, or within an envelope? ");
+    let question = format!("Do consumers expect {payload} as it is, or within an envelope? ");
     setting.comment.insert_str(0, &question);
     setting.choices = vec![payload];
 
     Some(format!(
-        "Deleted rows cannot be compared with their records, so an envelope or a header that your worker adds is not detected. Compare {} with its code.",
+        "Deleted rows cannot be compared with their records, so an envelope or an added header is not detected. If a worker has been sending these rows, compare {} with its code.",
         MessageOptions::VALUE
     ))
 }
@@ -452,13 +453,13 @@ async fn snapshot_setting(
     }
     let consequences = match dialect {
         SqlFlavour::Postgres => {
-            "With initial, every row is sent, including those that were delivered or abandoned. With no_data, the rows that are pending now are never sent: run `outboxd setup --apply` to create the slot, and stop your worker only after it has delivered the rows written before that."
+            "With initial, every row is sent, including those that were delivered or abandoned. With no_data, the rows that are pending now are never sent. If a worker sends them, run `outboxd setup --apply` to create the slot, and stop the worker only after it has delivered the rows written before that."
         }
         SqlFlavour::SqlServer => {
-            "With initial, every row in the change table is sent, including those that were delivered. With no_data, none of them is. Rows that were written before CDC was enabled are never sent, so your worker must deliver them."
+            "With initial, every row in the change table is sent, including those that were delivered. With no_data, none of them is. Rows that were written before CDC was enabled are never sent. If a worker sends them, let it finish."
         }
         SqlFlavour::MySql => {
-            "With initial, every row is sent, including those that were delivered or abandoned. With no_data, the rows that are pending at the first start are never sent: stop your worker only after it has delivered them."
+            "With initial, every row is sent, including those that were delivered or abandoned. With no_data, the rows that are pending at the first start are never sent. If a worker sends them, stop it only after it has delivered them."
         }
     };
     let question = Setting::question(

@@ -360,11 +360,21 @@ impl<'t> MessageColumns<'t> {
         let problem = self.key_problem()?;
         let option = MessageOptions::KEY;
         let effect = match addressing {
-            Addressing::Topic => format!(
-                "with the key {}, related events can reach different partitions or sessions, and arrive out of \
-                 order. Set {option} to the key that your worker sends, or to an entity's id such as COLUMN->orderId",
-                self.key().name
-            ),
+            Addressing::Topic => {
+                let name = &self.key().name;
+                let guess = if self.key().index == self.id.index {
+                    format!(
+                        "the key is a guess: the event id, {name}. That keeps no order between events"
+                    )
+                } else {
+                    format!("the key {name} is a guess")
+                };
+                format!(
+                    "{guess}: related events can reach different partitions or sessions, and arrive out of order. \
+                     Set {option} to the column that names what an event is about, or to a field such as \
+                     COLUMN->orderId. If a worker has been sending these events, use its key"
+                )
+            }
             Addressing::Exchange => format!(
                 "a constant key keeps the order of the whole table. Events are then sent one at a time, and one \
                  that is rejected or reaches no queue holds back the later ones. To avoid that, set {option} to an \

@@ -420,6 +420,21 @@ fn unsent_columns_and_partial_ids_are_reported() {
 }
 
 #[test]
+fn event_id_as_the_key_is_said_to_keep_no_order() {
+    let survey = survey("order_id int, buyer_id int", "");
+    let table = CandidateTable::new(&survey, SqlFlavour::Postgres);
+    let warning = table.key_warning(Addressing::Topic).unwrap();
+    assert!(
+        warning.contains("the event id, id. That keeps no order"),
+        "{warning}"
+    );
+
+    let settings = table.message_settings("db", Addressing::Topic).unwrap();
+    assert_eq!(settings[1].value.as_deref(), Some("id"));
+    assert!(settings[1].comment.ends_with(&warning));
+}
+
+#[test]
 fn guids_are_lowered_in_ids_keys_and_headers() {
     let columns = "Id uuid, Payload text: OrderId uuid, CorrelationId uuid, Type text";
     let survey = survey(columns, "");

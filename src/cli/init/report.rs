@@ -160,12 +160,14 @@ impl Report<'_> {
         }));
         if draft.is_polled() {
             let purpose = match self.can_compare {
-                true => "     # compares its messages with those of the old worker",
-                false => "     # shows messages to compare with the old worker's code",
+                true => "     # if you are replacing a worker: compares the messages of both",
+                false => {
+                    "     # if you are replacing a worker: shows messages to compare with its code"
+                }
             };
             steps.extend([
                 self.command("adopt", purpose),
-                "# Stop the old worker.".to_owned(),
+                "# If a worker polls this table, stop it.".to_owned(),
             ]);
         }
         steps

@@ -44,11 +44,12 @@ async fn topics_and_records_of_the_worker_replace_the_guesses() {
     let by_names = [
         "topic  evidence  {type|lower}.v1",
         "key    guess     id",
-        "arrive out of order",
+        "warning: No single column",
+        "keeps no order between events",
         "value  guess     payload",
         "Message of the newest delivered row:",
         r#"value    {"n":4}"#,
-        "Stop the old worker",
+        "If a worker polls this table, stop it",
     ];
     let init = user.init_with("");
     init.assert_exit(0, &by_names);
