@@ -101,7 +101,8 @@ pub(super) async fn check_database(
     }
     let expected = Box::pin(check_expected_gaps(&database, &store, &facts.stream)).await;
     findings.extend(or_unknown(expected, "the next start will open a gap"));
-    findings.extend(GapList::from_state(config, &state).findings(config));
+    let gaps = GapList::from_state(config, &state).with_slot_findings(&findings);
+    findings.extend(gaps.findings(config));
     let cleanup = check_cleanup(&database, config, &facts.stream).await;
     findings.extend(or_unknown(cleanup, "delivered rows can be deleted"));
     let standbys = check_standby_lag(&database, &source.slot).await;

@@ -225,7 +225,7 @@ impl SlotStatus {
             Pending::Unknown(reason) => (None, false, Some(reason)),
         };
         let problems = collect_problems(facts, state, recovery_slot, config);
-        let gap_list = GapList::from_state(config, state);
+        let gap_list = GapList::from_state(config, state).with_slot_findings(&problems);
         let gaps = gap_list.views(config);
         let unverified = gap_list.unverified_view(config);
         let mut causes = causes_of(&problems);

@@ -66,6 +66,8 @@ impl SlotStatus {
                 "open gaps       unknown: gaps are not stored (see outboxd check)".to_owned()
             }
         });
+        // A problem such as a lost slot has to be fixed before a gap is repaired.
+        lines.extend(self.problems.iter().map(|problem| format!("\n{problem}")));
         let gaps = self.gaps.iter().chain(&self.unverified);
         lines.extend(gaps.map(|gap| format!("\n{}", gap.description)));
         let periods = self.expected_gaps.iter().filter(|gap| gap.is_routine());
@@ -75,8 +77,7 @@ impl SlotStatus {
             .iter()
             .flat_map(|slot| &slot.awaited_table);
         lines.extend(awaited.map(|detail| format!("\n{detail}")));
-        let problems = self.problems.iter().chain(&self.warnings);
-        lines.extend(problems.map(|problem| format!("\n{problem}")));
+        lines.extend(self.warnings.iter().map(|warning| format!("\n{warning}")));
         lines.join("\n")
     }
 

@@ -467,8 +467,28 @@ impl Gap {
             };
         }
 
+        let (state, statement) = self.assess();
+        let (purpose, flags) = match self.result.iter().any(|it| it.has_nothing_to_send) {
+            true => ("No row is known to be missing. For the next steps", ""),
+            false => ("To send the missing events", " --send"),
+        };
+        GapView {
+            id,
+            state,
+            missing: self.result.as_ref().map_or(0, |result| result.missing),
+            description: format!(
+                "{statement}. See `outboxd runbook gap`. {purpose}, run: {}",
+                self.audit_command(config, is_stored, flags)
+            ),
+            period,
+        }
+    }
+
+    /// Returns the state of an open gap that has ended, and a statement of it.
+    pub(crate) fn assess(&self) -> (GapState, String) {
+        let id = self.id;
         let cause = self.describe();
-        let (state, statement) = match &self.result {
+        match &self.result {
             None => (
                 GapState::Checking,
                 format!("Gap {id} is open and has not been audited yet: {cause}"),
@@ -485,20 +505,6 @@ impl Gap {
                 GapState::Missing,
                 format!("Events are missing in gap {id} ({cause}): {summary}"),
             ),
-        };
-        let (purpose, flags) = match self.result.iter().any(|it| it.has_nothing_to_send) {
-            true => ("No row is known to be missing. For the next steps", ""),
-            false => ("To send the missing events", " --send"),
-        };
-        GapView {
-            id,
-            state,
-            missing: self.result.as_ref().map_or(0, |result| result.missing),
-            description: format!(
-                "{statement}. See `outboxd runbook gap`. {purpose}, run: {}",
-                self.audit_command(config, is_stored, flags)
-            ),
-            period,
         }
     }
 }

@@ -22,6 +22,8 @@ pub(crate) struct GapList {
     storage_warning: Option<Finding>,
     /// The [`routing_hash`](crate::relay::gaps::ledger::routing_hash) of the command's settings.
     routing: u32,
+    /// Whether a lost slot has to be replaced before any gap is repaired.
+    is_slot_lost: bool,
 }
 
 impl GapList {
@@ -37,6 +39,17 @@ impl GapList {
             is_unreadable: false,
             storage_warning,
             routing,
+            is_slot_lost: false,
+        }
+    }
+
+    /// Takes account of a lost slot, if these findings report one.
+    pub(crate) fn with_slot_findings(self, findings: &[Finding]) -> Self {
+        let is_loss =
+            |finding: &Finding| finding.is_failure() && finding.cause == Some(Cause::PositionLost);
+        Self {
+            is_slot_lost: findings.iter().any(is_loss),
+            ..self
         }
     }
 
@@ -55,7 +68,15 @@ impl GapList {
     }
 
     pub(crate) fn view(&self, config: &Settings, gap: &Gap) -> GapView {
-        gap.view(config, self.routing, true)
+        let mut view = gap.view(config, self.routing, true);
+        if self.is_slot_lost && !gap.is_tentative && gap.ongoing.is_none() {
+            let (_, statement) = gap.assess();
+            view.description = format!(
+                "{statement}. Nothing is delivered until the slot is replaced. Do that first, and then send \
+                 the missing events, as `outboxd runbook slot-lost` shows."
+            );
+        }
+        view
     }
 
     pub(crate) fn views(&self, config: &Settings) -> Vec<GapView> {
@@ -78,13 +99,13 @@ impl GapList {
     pub(crate) fn findings(&self, config: &Settings) -> Vec<Finding> {
         let open = self.views(config).into_iter().map(|gap| {
             let next_step =
-                "delivery continues, and the gap stays open until it is proven or closed";
+                "keep the outbox's rows; the gap stays open until it is proven or closed";
             Finding::warning(gap.description, advice(next_step)).with_cause(Cause::GapOpen)
         });
         let warning = self.unverified.iter().filter(|period| !period.is_quiet());
         let unverified = warning.map(|period| {
             let period = self.view(config, period);
-            let next_step = "delivery continues, and this warning expires after a day";
+            let next_step = "this warning expires after a day, and does not stop delivery";
             Finding::warning(period.description, advice(next_step)).with_cause(Cause::GapUnverified)
         });
         let findings = open.chain(unverified);
@@ -95,6 +116,7 @@ impl GapList {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::relay::wal::findings::samples;
 
     #[test]
     fn log_is_unbroken_only_if_a_gap_would_have_been_stored() {
@@ -108,5 +130,29 @@ mod tests {
         assert!(is_unbroken(GapLedger::default(), None));
         assert!(!is_unbroken(GapLedger::default(), Some(not_stored)));
         assert!(!is_unbroken(GapLedger::damaged("unreadable"), None));
+    }
+
+    #[test]
+    fn lost_slot_is_replaced_before_events_are_sent() {
+        let config = samples::config();
+        let ledger = GapLedger {
+            open: vec![Gap::default()],
+            ..GapLedger::default()
+        };
+        let describe = |finding: Finding| {
+            let findings = [finding.with_cause(Cause::PositionLost)];
+            let gaps = GapList::new(&ledger, 0, None).with_slot_findings(&findings);
+            gaps.findings(&config)[0].to_string()
+        };
+
+        let lost = describe(Finding::error("The slot is lost.", advice("replace it")));
+        assert!(lost.contains("until the slot is replaced"), "{lost}");
+        assert!(
+            !lost.contains("--send") && !lost.contains("delivery continues"),
+            "{lost}"
+        );
+
+        let intact = describe(Finding::ok("The slot will be created."));
+        assert!(intact.contains("--gap 0 --send"), "{intact}");
     }
 }
