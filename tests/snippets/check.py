@@ -143,6 +143,10 @@ class WriteEvents(Case):
         (self.folder / "node_modules").symlink_to(f"{os.environ['SNIPPETS_NODE']}/node_modules")
         self.check_transaction("node", "main.mjs")
 
+    def test_psycopg(self) -> None:
+        SNIPPETS.assemble("python", self.folder)
+        self.check_transaction(sys.executable, "submit_psycopg.py")
+
     def test_django(self) -> None:
         SNIPPETS.assemble("python", self.folder)
         self.check_transaction(sys.executable, "submit.py")
