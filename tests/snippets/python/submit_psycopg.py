@@ -11,11 +11,9 @@ from psycopg.types.json import Jsonb
 
 # snippet: psycopg
 
-# The connection is not closed by `with`, which would commit for a snippet that does not.
-connection = psycopg.connect(os.environ["DATABASE_URL"], autocommit=True)
-for claim_id in sys.argv[1:]:
-    try:
-        submit_claim(connection, claim_id, Decimal("1250.50"), "USD")  # type: ignore[name-defined]
-    except psycopg.DatabaseError as error:
-        print(f"failed {claim_id}: {error}")
-connection.close()
+with psycopg.connect(os.environ["DATABASE_URL"], autocommit=True) as connection:
+    for claim_id in sys.argv[1:]:
+        try:
+            submit_claim(connection, claim_id, Decimal("1250.50"), "USD")  # type: ignore[name-defined]
+        except psycopg.DatabaseError as error:
+            print(f"failed {claim_id}: {error}")
