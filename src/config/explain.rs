@@ -259,12 +259,12 @@ fn explain_entry(
 
 /// Returns why an option that outboxd honours elsewhere has no effect on this connector.
 fn find_reason_unused(config: &Connector, key: &str, entry: &Entry) -> Option<&'static str> {
-    let stores_position = matches!(
+    let reads_log = matches!(
         config.source().kind(),
-        SourceKind::MySqlBinlog | SourceKind::SqlServerCdc
+        SourceKind::PostgresLog | SourceKind::MySqlBinlog | SourceKind::SqlServerCdc
     );
-    if stores_position && exactly_once::OFFSETS_TOPICS.contains(&key) {
-        // Even with a position table, the first start continues from the topic.
+    if reads_log && exactly_once::OFFSETS_TOPICS.contains(&key) {
+        // Even with a position in the database, the topic can have gaps or Debezium's offset.
         let has_topic = config.sink.capabilities().stores_records;
         return (!has_topic).then_some("this sink has no offsets topic");
     }

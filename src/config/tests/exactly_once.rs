@@ -306,7 +306,8 @@ fn offsets_topic_takes_effect_without_transactions_only_for_a_change_log() {
         (MySqlBinlog, &[in_table, to_stdout], NoEffect),
         (SqlServerCdc, &[], Honoured),
         (MySqlPoll, &[], NoEffect),
-        (PostgresLog, &[], NoEffect),
+        (PostgresLog, &[], Honoured),
+        (PostgresLog, &[to_stdout], NoEffect),
     ] {
         let of_worker = named(source, changes).worker("offset.storage.topic=shop-offsets");
         let own = named(

@@ -121,7 +121,7 @@ pub(super) fn plan_steps(
             .to_owned();
     }
     let marker_step = step(
-        format!("the slot marker on publication {publication}"),
+        format!("the marker of slot {name}"),
         (!is_marked).then(|| as_owner(&slot_marking(&config.source), facts, config)),
     );
     vec![slot, marker_step]
