@@ -15,6 +15,7 @@ use crate::relay::findings::{GuaranteeReport, Outlook};
 use crate::relay::recovery_command::command;
 use crate::relay::wal::Adoption;
 use crate::relay::{DebeziumOffset, Handover, Rollback};
+use crate::source::postgres::SlotHolder;
 
 pub(super) async fn adopt(
     config: &PostgresSettings,
@@ -39,6 +40,14 @@ pub(super) async fn adopt(
 
 fn slot_in_use_message(config: &PostgresSettings, adoption: &Adoption) -> String {
     let holder = adoption.slot.as_ref().and_then(|slot| slot.holder.as_ref());
+    if holder.is_some_and(SlotHolder::is_outboxd) {
+        return format!(
+            "replication slot {} is in use by outboxd; to go back to Debezium, stop every outboxd replica, \
+             including standbys, then rerun this command",
+            config.source.slot
+        );
+    }
+
     let process = match holder {
         Some(holder) => format!("server process {}", holder.pid),
         None => "a server process".to_owned(),

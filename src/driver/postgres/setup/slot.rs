@@ -90,7 +90,7 @@ pub(super) fn plan_steps(
     is_left_to_run: bool,
     config: &PostgresSettings,
 ) -> Vec<SetupStep> {
-    let (name, publication) = (&config.source.slot, &config.source.publication);
+    let name = &config.source.slot;
     if is_left_to_run {
         return vec![notice(format!(
             "Replication slot {name} will be created by `outboxd run`, which continues from the connector's \
