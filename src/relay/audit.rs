@@ -178,6 +178,7 @@ impl Audit {
         let assumptions = Assumptions {
             skipped: history.skipped,
             are_skips_unknown: history.is_unreadable,
+            may_omit_twins: selection.may_omit_twins(),
             ..Assumptions::default()
         };
         Box::pin(Self::compare(config, rows, &assumptions, None, on_missing)).await

@@ -14,7 +14,7 @@ use super::verdict::Assumptions;
 use crate::model::Record;
 use crate::relay::error::Failure;
 use crate::relay::event::{RecordDecoder, ValueForm};
-use crate::relay::replay::{Replay, StoredEvents};
+use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::sink::{ConsumedRecord, RecordRange, TimeWindow};
 use crate::translate::Operation;
 
@@ -39,7 +39,16 @@ struct Twins {
     /// The time before which a record must be that of another row.
     earliest: i64,
     records: u32,
-    has_earlier_record: bool,
+    earlier_records: u32,
+    /// How many such rows the outbox has, selected or not. Zero if they have not been counted.
+    rows_in_outbox: u32,
+}
+
+impl Twins {
+    fn are_all_recorded(&self) -> bool {
+        let all_records = self.records.saturating_add(self.earlier_records);
+        self.records >= self.rows && all_records >= self.rows_in_outbox
+    }
 }
 
 fn content(topic: &str, key: Option<&[u8]>, value: Option<&[u8]>) -> u64 {
@@ -109,9 +118,26 @@ impl ContentMatches {
             }
             Continue(())
         });
-        let ((matches, decoder), _) = read.await.map_err(read_error)?;
+        let ((mut matches, decoder), _) = read.await.map_err(read_error)?;
         decoder.check()?;
+
+        if assumptions.may_omit_twins && matches.matched() > 0 {
+            Box::pin(matches.count_rows_in_outbox(config)).await?;
+        }
         Ok(matches)
+    }
+
+    /// Reads the whole outbox, because a record may be that of a row outside the selection.
+    async fn count_rows_in_outbox(&mut self, config: &StoredEvents<'_>) -> Result<(), Failure> {
+        let mut rows = Replay::open(config, &Selection::default()).await?;
+        for_all_rows(&mut rows, |row| {
+            if let RowOutput::Record(record) = &row.output
+                && let Some(twins) = self.contents.get_mut(&row_content(&row, record))
+            {
+                twins.rows_in_outbox = twins.rows_in_outbox.saturating_add(1);
+            }
+        })
+        .await
     }
 
     fn add_row(&mut self, content: u64, earliest: Option<i64>) {
@@ -119,7 +145,8 @@ impl ContentMatches {
             rows: 0,
             earliest: i64::MAX,
             records: 0,
-            has_earlier_record: false,
+            earlier_records: 0,
+            rows_in_outbox: 0,
         });
         twins.rows += 1;
         twins.earliest = twins.earliest.min(earliest.unwrap_or(i64::MIN));
@@ -129,8 +156,12 @@ impl ContentMatches {
         let time = time.unwrap_or(i64::MAX);
         if let Some(twins) = self.contents.get_mut(&content) {
             self.are_expected = true;
-            twins.has_earlier_record |= time < twins.earliest;
-            twins.records = (twins.records).saturating_add(u32::from(time >= twins.earliest));
+            let count = if time < twins.earliest {
+                &mut twins.earlier_records
+            } else {
+                &mut twins.records
+            };
+            *count = count.saturating_add(1);
         } else if let Some(newest) = self.unexplained.get_mut(topic) {
             *newest = time.max(*newest);
         } else {
@@ -149,14 +180,14 @@ impl ContentMatches {
             return false;
         };
         let twins = self.contents.get(&row_content(row, record));
-        !self.is_value_ignored && twins.is_some_and(|it| it.records >= it.rows)
+        !self.is_value_ignored && twins.is_some_and(Twins::are_all_recorded)
     }
 
     /// Returns whether a record without an id may be that of a row that is not proven.
     pub(super) fn casts_doubt(&self, topic: &str, content: u64, earliest: Option<i64>) -> bool {
         let twins = self.contents.get(&content);
         let newest = self.unexplained.get(topic).copied();
-        twins.is_some_and(|it| it.records > 0 || it.has_earlier_record)
+        twins.is_some_and(|it| it.records > 0 || it.earlier_records > 0)
             || self.are_expected && newest.is_some() && newest >= earliest
     }
 }

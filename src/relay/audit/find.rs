@@ -210,7 +210,10 @@ impl EventSearch {
                 EventState::Blocking
             }
             _ if !event.places.is_empty() => return None,
-            Some(RowVerdict::Delivered) => unknown("a record has its content, but no id"),
+            Some(RowVerdict::Delivered) => unknown(
+                "a record has its content but no id, so it may be that of an identical row; `outboxd audit FILE \
+                 --id ID` reads the whole outbox to decide that",
+            ),
             _ if discarded.is_some() => return discarded,
             _ if audit.dead.contains(digest.id) => EventState::Dead,
             _ if self.blockers.iter().any(is_blocker) => EventState::Blocking,

@@ -129,6 +129,8 @@ pub(in crate::relay) struct Assumptions {
     pub(in crate::relay) may_reuse_keys: bool,
     /// The checksum of a set of rows that is known not to have been sent.
     pub(in crate::relay) unsent_checksum: Option<u64>,
+    /// Whether the selection may leave out a row that has the same content as a selected one.
+    pub(in crate::relay) may_omit_twins: bool,
     /// Whether to continue without the topics if they cannot be read, other than temporarily.
     pub(in crate::relay) tolerates_unreadable: bool,
     /// Whether to continue without the topics while the brokers are unavailable.

@@ -33,6 +33,12 @@ pub(super) struct SelectionColumns<'c> {
 }
 
 impl Selection {
+    /// Returns whether one of two rows with the same key and value can be selected without the other.
+    pub(in crate::relay) fn may_omit_twins(&self) -> bool {
+        let by_id = !self.ids.is_empty() || !self.except.is_empty();
+        by_id || self.since.is_some() || self.until.is_some() || self.since_xid.is_some()
+    }
+
     /// Returns the conditions that the rows of a table must meet.
     pub(super) fn conditions(
         &self,

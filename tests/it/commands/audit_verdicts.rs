@@ -2,6 +2,8 @@
 //!
 //! Most tests lose events by writing them before the slot exists, which opens no gap.
 
+use rdkafka::producer::BaseRecord;
+
 use super::message_options::{connector, read_records};
 use crate::support::database::TestDatabase;
 use crate::support::missing_events::delivered_keys;
@@ -277,4 +279,26 @@ async fn repair_needs_a_matching_row_or_a_confirmation() {
     let confirmed = setup.run_command("audit", &["--all", "--send", "--send-unmatched"]);
     confirmed.assert_exit(0, &["missing        2\n"]);
     assert_eq!(read_records(&wrong_topic, 2).len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn record_without_an_id_does_not_prove_a_row_whose_twin_is_not_selected() {
+    let (database, setup) = polled_with_missing_row("payload").await;
+    let write_record = || {
+        let record = BaseRecord::to(&database.name).key("b").payload("p");
+        topic::write_record(&database.services.kafka, record);
+    };
+    let audit = |id: &str| setup.run_command("audit", &["--id", id]);
+
+    write_record();
+    audit("2").assert_exit(0, &["delivered      1\n"]);
+    let find = setup.run_command("find", &["2"]);
+    find.assert_exit(1, &["outboxd audit"]);
+
+    let twin = "INSERT INTO outbox (aggregate_id, processed_at) VALUES ('b', now())";
+    database.execute(twin).await;
+    audit("3").assert_exit(1, &["delivered      0\n", "unknown        1"]);
+
+    write_record();
+    audit("3").assert_exit(0, &["delivered      1\n"]);
 }

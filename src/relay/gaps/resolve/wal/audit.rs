@@ -355,6 +355,7 @@ fn assume(
         // An update or a migration changes the values too, which must not turn a precaution into a warning.
         may_reuse_keys: !(gap.is_tentative && (may_be_older || gap.is_routine)),
         unsent_checksum: gap.scope.as_ref().and_then(|scope| scope.missing),
+        may_omit_twins: true,
         tolerates_unreadable: true,
         tolerates_outage: false,
         waits_for_capture: false,
