@@ -16,8 +16,8 @@ use crate::relay::wal::findings::exclusions;
 use crate::relay::wal::{FormerPublication, FormerSlots};
 use crate::source::postgres::{Database, SourceError, StreamFacts};
 
-const NEXT_STEP: &str = "keep the outbox's rows, and start outboxd; once it delivers, it audits the period \
-                         and prints the command that sends any missing events";
+const NEXT_STEP: &str = "keep the outbox's rows, and start outboxd unless it is running; once it \
+                         delivers, it audits the period and prints the command that sends any missing events";
 
 #[derive(Debug, Default)]
 pub(crate) struct GapForecast {

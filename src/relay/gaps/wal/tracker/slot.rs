@@ -147,9 +147,14 @@ impl Tracker {
             SuspicionLevel::Definite => skipped.is_some(),
         };
 
+        let caveat = if judgement.is_routine {
+            " (or outboxd's session ended abruptly, which looks the same)"
+        } else {
+            ""
+        };
         Some(Gap {
             cause: format!(
-                "replication slot {} was moved or recreated between {} and {}",
+                "replication slot {} was moved or recreated between {} and {}{caveat}",
                 self.settings.slot, judgement.expected, slot.confirmed
             ),
             since: judgement.since.clone(),
