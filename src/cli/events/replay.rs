@@ -102,11 +102,15 @@ impl ReplayArgs {
         print_order_note(&replay, &print_line);
         let formatter = RecordFormatter::new(config).await;
         let mut number = 0;
+        let mut unsendable = 0;
         let mut on_record = |record: Result<OwnedRecord, String>| {
             number += 1;
             match record {
                 Ok(record) => print_data(&formatter.format_record(number, &record, "")),
-                Err(reason) => print_line(&format_args!("{number}. cannot be sent: {reason}\n")),
+                Err(reason) => {
+                    unsendable += 1;
+                    print_line(&format_args!("{number}. cannot be sent: {reason}\n"));
+                }
             }
         };
         replay.preview(self.limit, &mut on_record).await?;
@@ -115,8 +119,13 @@ impl ReplayArgs {
         } else {
             ""
         };
+        let exception = if unsendable > 0 {
+            format!(", except {unsendable} shown above that cannot be sent")
+        } else {
+            String::new()
+        };
         print_line(&format_args!(
-            "{}{suffix} would be sent again. Nothing was sent; use --apply to send them.",
+            "{}{suffix} would be sent again{exception}. Nothing was sent; use --apply to send them.",
             format_event_count(total)
         ));
         Ok(Exit::Clean)

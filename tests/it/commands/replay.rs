@@ -168,6 +168,9 @@ async fn unsendable_events_are_reported_and_others_are_sent() {
              INSERT INTO outbox VALUES ('{large}', 'claim', 'CLM-1', 't', jsonb_build_object('x', repeat('x', 5000)), '2020-01-02')",
         ))
         .await;
+    let preview = setup.run_command("replay", &["--aggregate", "CLM-1"]);
+    preview.assert_exit(0, &["5 events would be sent again, except 1 shown above"]);
+
     let output = setup.run_command("replay", &["--aggregate", "CLM-1", "--apply"]);
     assert_eq!(output.code, 1, "{output}");
     for expected in [
