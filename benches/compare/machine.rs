@@ -63,19 +63,23 @@ pub async fn wait_until_idle(cores: f64) {
     }
 }
 
-/// Describes the cores, processor, memory and kernel.
+/// Describes the cores, processor, memory and congestion control.
 pub fn describe() -> String {
     let cpu = CpuInfo::current().expect("/proc/cpuinfo");
     let memory = Meminfo::current().expect("/proc/meminfo").mem_total as f64 / 1e9;
     let model = cpu.model_name(0).unwrap_or("unknown processor");
-    let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let congestion = std::fs::read_to_string("/proc/sys/net/ipv4/tcp_congestion_control");
     format!(
-        "{} cores ({model}), {memory:.0} GB, Linux {}, TCP {}",
+        "{} cores ({model}), {memory:.0} GB, TCP {}",
         cpu.num_cores(),
-        kernel.trim(),
         congestion.unwrap_or_default().trim(),
     )
+}
+
+/// Returns the kernel's release.
+pub fn kernel_release() -> String {
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    release.trim().to_owned()
 }
 
 fn ticks_to_seconds(ticks: u64) -> f64 {

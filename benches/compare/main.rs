@@ -217,5 +217,5 @@ async fn measure(options: &BenchOptions) {
     if options.includes_benchmark("drain") {
         drain::measure(&testbed, options, &mut report).await;
     }
-    println!("\n{}", report.tables());
+    println!("\n{}", report.raw_results());
 }

@@ -15,7 +15,7 @@ type Figure<'f> = &'f dyn Fn(Contender) -> Option<f64>;
 impl Report {
     /// Renders the summary as Markdown, omitting rows without data.
     pub fn summary(&self) -> String {
-        let mut text = format!("{}\n\n| |", self.provenance());
+        let mut text = "| |".to_owned();
         for column in COLUMNS {
             let _ = write!(text, " {} |", column.name());
         }
@@ -43,22 +43,11 @@ impl Report {
                 .filter(|run| run.signal == "KILL" && run.contender == name);
             median(runs.map(|run| run.came_twice as f64))
         };
-        let rate = |run: &DrainResult| Some(run.per_second);
-        let rows: [(&str, usize, Figure<'_>); 11] = [
+        let rows: [(&str, usize, Figure<'_>); 9] = [
             (
-                "Events/s (1 event per transaction)",
-                0,
-                &drained("single", rate),
-            ),
-            (
-                "The same once warm (second half of the backlog)",
+                "Events/s, once warmed up",
                 0,
                 &drained("single", |run| run.second_half_per_second),
-            ),
-            (
-                "Events/s (50 events per transaction)",
-                0,
-                &drained("fifty", rate),
             ),
             (
                 "CPU seconds per million events",
