@@ -47,16 +47,13 @@ fn drain_rows(report: &Report) -> String {
                 if own.is_empty() || other.is_empty() {
                     continue;
                 }
-                let same = |figure: Figure<DrainResult>| ratio((&own, figure), (&other, figure));
+                let same = |figure: Figure<DrainResult>| ratio(&own, &other, figure);
                 let _ = writeln!(
                     rows,
                     "| {} | {link} | {label} | {} | {} | {} | {} | {} | {} |",
                     shape.description,
                     same(|run| Some(run.per_second)),
-                    ratio::<DrainResult>(
-                        (&own, |run| Some(run.per_second)),
-                        (&other, |run| run.second_half_per_second)
-                    ),
+                    same(|run| run.second_half_per_second),
                     same(|run| Some(run.cpu)),
                     same(|run| run.walsender_cpu),
                     same(|run| run.broker_cpu),
@@ -78,7 +75,7 @@ fn latency_rows(report: &Report) -> String {
                 if own.is_empty() || other.is_empty() {
                     continue;
                 }
-                let same = |figure: Figure<LatencyResult>| ratio((&own, figure), (&other, figure));
+                let same = |figure: Figure<LatencyResult>| ratio(&own, &other, figure);
                 let (p50, p99) = (same(|run| Some(run.p50)), same(|run| Some(run.p99)));
                 let _ = writeln!(rows, "| {rate} | {link} | {rival} | {p50} | {p99} |");
             }
@@ -87,9 +84,9 @@ fn latency_rows(report: &Report) -> String {
     rows
 }
 
-/// Formats the ratio of two medians, each given as runs and the figure to take from them.
-fn ratio<T>(own: (&[&T], Figure<T>), other: (&[&T], Figure<T>)) -> String {
-    match [own, other].map(|(runs, figure)| median(runs.iter().copied().filter_map(figure))) {
+/// Formats the ratio of a figure's medians in two sets of runs.
+fn ratio<T>(own: &[&T], other: &[&T], figure: Figure<T>) -> String {
+    match [own, other].map(|runs| median(runs.iter().copied().filter_map(figure))) {
         [Some(own), Some(other)] => format!("{:.2}", own / other),
         _ => String::new(),
     }

@@ -325,7 +325,7 @@ impl Report {
             return;
         }
         text.push_str(
-            "\n| Backlog | Round trip | Contender | Events/s | vs. tuned | vs. tuned, warm | CPU | Walsender CPU | Broker CPU | Forwarder CPU | Temporary bytes per event | Peak MB | First event (s) | Shutdown (s) |\n|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n",
+            "\n| Backlog | Round trip | Contender | Events/s | vs. tuned | CPU | Walsender CPU | Broker CPU | Forwarder CPU | Temporary bytes per event | Peak MB | First event (s) | Shutdown (s) |\n|---|---|---|---|---|---|---|---|---|---|---|---|---|\n",
         );
         for shape in SHAPES {
             for link in &self.links {
@@ -337,22 +337,18 @@ impl Report {
     fn drain_rows(&self, text: &mut String, shape: BacklogShape, link: &str) {
         let tuned = self.drains(shape.name, link, Contender::DebeziumTuned);
         let tuned_rate = median(tuned.iter().map(|run| run.per_second));
-        let tuned_warm = median(tuned.iter().filter_map(|run| run.second_half_per_second));
         for &contender in Contender::value_variants() {
             let runs = self.drains(shape.name, link, contender);
             let Some(rate) = median(runs.iter().map(|run| run.per_second)) else {
                 continue;
             };
-            let ratio = |other: Option<f64>| {
-                other.map_or(String::new(), |other| format!("{:.2}", rate / other))
-            };
+            let ratio = tuned_rate.map_or(String::new(), |other| format!("{:.2}", rate / other));
             let column = |value: fn(&DrainResult) -> Option<f64>, digits| {
                 format_with_range(runs.iter().filter_map(|run| value(run)), digits)
             };
             let cells = [
                 column(|run| Some(run.per_second), 0),
-                ratio(tuned_rate),
-                ratio(tuned_warm),
+                ratio,
                 column(|run| Some(run.cpu), 1),
                 column(|run| run.walsender_cpu, 1),
                 column(|run| run.broker_cpu, 1),
