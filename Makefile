@@ -116,7 +116,7 @@ coverage: ## prints the share of lines that the unit and functional tests reach;
 mutants: ## lists small changes to the code that no unit test notices: SAMPLE=20 (or all) in the files of the rules, or in the lines that differ from DIFF=commit; not part of CI
 	@dev/mutants $(if $(DIFF),--diff $(DIFF)) $(if $(SAMPLE),--sample $(SAMPLE))
 
-docs: ## regenerates the pages of options, commands, metrics and causes in docs/reference
+docs: ## regenerates the pages of options, commands, metrics, causes and alerts in docs/reference
 	@OUTBOXD_TEST_UPDATE_SNAPSHOTS=1 dev/unit cli::reference
 
 lint: ## checks formatting, clippy, Python, shell scripts, deployments, workflows and dependencies; fails on any warning; QUICK=1 analyses the library only once, as .ci/run does
