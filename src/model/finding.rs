@@ -157,6 +157,11 @@ impl Finding {
         self.severity >= Severity::Wait
     }
 
+    /// Returns whether `run` would fail because the position in the log is lost.
+    pub(crate) fn is_lost_position(&self) -> bool {
+        self.is_failure() && self.cause == Some(Cause::PositionLost)
+    }
+
     /// Makes `check` omit the finding if it reports a failure; see [`Finding::may_be_consequence`].
     pub(crate) fn omit_after_failure(self) -> Self {
         Self {

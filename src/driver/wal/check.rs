@@ -6,7 +6,7 @@ use std::fmt::Display;
 use crate::config::PostgresSettings;
 use crate::driver::Output;
 use crate::model::finding::{Finding, FindingSubject, Severity};
-use crate::model::{Cause, SourceTopics, TopicName, advice};
+use crate::model::{SourceTopics, TopicName, advice};
 use crate::relay::cleanup::check_cleanup;
 use crate::relay::findings::{SlotUse, TopicSample};
 use crate::relay::wal::findings::conversion::check_unfinished_conversion;
@@ -71,9 +71,7 @@ pub(super) async fn check_database(
     let was_held = wal::has_held_position(&facts.stream, source);
     wal::findings::add_recovery_slot(&mut findings, slot, recovery_slot, was_held, config);
     // `run` stops at a slot that has been lost, unless it is told to start again.
-    let is_slot_lost = findings
-        .iter()
-        .any(|finding| finding.is_failure() && finding.cause == Some(Cause::PositionLost));
+    let is_slot_lost = findings.iter().any(Finding::is_lost_position);
     Box::pin(add_conversion_step(
         &mut findings,
         &database,

@@ -3,10 +3,10 @@
 //! Such a record proves one row with the same topic, key and value. If it proves none, it may be a
 //! row's record in another form, so no older row of its topic is known to be missing.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow::Continue;
 
-use super::proof::{Evidence, hash};
+use super::proof::{Digest, Evidence, hash};
 use super::read_error;
 use super::rows::{AuditedRow, RowOutput, for_all_rows};
 use super::search::Search;
@@ -23,6 +23,8 @@ use crate::translate::Operation;
 pub(super) struct ContentMatches {
     /// The absent rows, by the hash of their topic, key and value.
     contents: HashMap<u64, Twins>,
+    /// The records that have one of those contents, and an id. Their rows need no other record.
+    identified: HashSet<Digest>,
     /// The newest timestamp of each topic's records that match no row.
     unexplained: HashMap<String, i64>,
     /// Whether records without an id are likely to come from the outbox, not from other producers.
@@ -40,7 +42,7 @@ struct Twins {
     earliest: i64,
     records: u32,
     earlier_records: u32,
-    /// How many such rows the outbox has, selected or not. Zero if they have not been counted.
+    /// How many such rows lack a record with their id, selected or not. Zero if they have not been counted.
     rows_in_outbox: u32,
 }
 
@@ -111,10 +113,15 @@ impl ContentMatches {
         let decoder = rows.comparison().decoder();
         let read = reader.read(spans, (matches, decoder), |(matches, decoder), record| {
             let evidence = Evidence::of_record(record, "", decoder);
-            if !evidence.is_some_and(|it| it.names_row(matches.has_row_ids))
-                && let Some(content) = record_content(record, decoder)
-            {
-                matches.add_record(record.topic(), content, record.timestamp());
+            let naming = evidence.filter(|it| it.names_row(matches.has_row_ids));
+            match (naming.map(|it| it.digest), record_content(record, decoder)) {
+                (None, Some(content)) => {
+                    matches.add_record(record.topic(), content, record.timestamp());
+                }
+                (Some(digest), Some(content)) if matches.contents.contains_key(&content) => {
+                    matches.identified.insert(digest);
+                }
+                _ => {}
             }
             Continue(())
         });
@@ -132,6 +139,7 @@ impl ContentMatches {
         let mut rows = Replay::open(config, &Selection::default()).await?;
         for_all_rows(&mut rows, |row| {
             if let RowOutput::Record(record) = &row.output
+                && !self.identified.contains(&row.digest)
                 && let Some(twins) = self.contents.get_mut(&row_content(&row, record))
             {
                 twins.rows_in_outbox = twins.rows_in_outbox.saturating_add(1);

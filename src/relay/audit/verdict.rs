@@ -84,8 +84,9 @@ impl Doubt {
                 "identical rows share an id, and there are fewer records than rows; unique ids decide it"
             }
             Self::WithoutId => {
-                "the topic has records without an id, which may be theirs with another key or value; \
-                 `outboxd adopt FILE` shows how an earlier worker's records differ, and --since can exclude its rows"
+                "the topic has records without an id, which may be theirs with another key or value, or those of \
+                 identical rows; `outboxd adopt FILE` shows how an earlier worker's records differ, and --since \
+                 can exclude its rows"
             }
             Self::FreshValue => {
                 "now() or uuid() changes the value each time, and no id header identifies one row; only the \

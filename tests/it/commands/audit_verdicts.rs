@@ -301,4 +301,10 @@ async fn record_without_an_id_does_not_prove_a_row_whose_twin_is_not_selected() 
 
     write_record();
     audit("3").assert_exit(0, &["delivered      1\n"]);
+
+    // A twin whose record has an id does not compete for the others.
+    database.execute(twin).await;
+    let replay = setup.run_command("replay", &["--id", "4", "--apply"]);
+    assert_eq!(replay.code, 0, "{replay}");
+    audit("3").assert_exit(0, &["delivered      1\n"]);
 }

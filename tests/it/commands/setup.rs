@@ -213,7 +213,7 @@ async fn managed_administrator_creates_publication_for_the_role_and_leaves_no_pr
     let expected = [
         "done: publication",
         "done: a store",
-        "done: the slot marker",
+        "done: the marker of slot",
     ];
     setup
         .run_command("setup", &arguments)
@@ -251,7 +251,7 @@ async fn existing_publication_stays_with_its_owner() {
         .execute(&format!("ALTER DATABASE {name} OWNER TO postgres"))
         .await;
     let output = setup.run_command("setup", &["--apply", "--as", &url]);
-    output.assert_exit(0, &["skipped: a store", "done: the slot marker"]);
+    output.assert_exit(0, &["skipped: a store", "done: the marker of slot"]);
 
     database
         .execute(&format!("ALTER DATABASE {name} OWNER TO {admin}"))

@@ -129,7 +129,7 @@ async fn audit_since(
     let assumptions = Assumptions {
         new_since: may_be_older.then(|| gap.since.time.unwrap_or(i64::MAX)),
         skipped: skipped.to_vec(),
-        may_omit_twins: start.is_some(),
+        may_omit_twins: true,
         tolerates_unreadable: true,
         // A row that was never captured must not pass for a pending one.
         waits_for_capture: true,

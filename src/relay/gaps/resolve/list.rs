@@ -45,10 +45,8 @@ impl GapList {
 
     /// Takes account of a lost slot, if these findings report one.
     pub(crate) fn with_slot_findings(self, findings: &[Finding]) -> Self {
-        let is_loss =
-            |finding: &Finding| finding.is_failure() && finding.cause == Some(Cause::PositionLost);
         Self {
-            is_slot_lost: findings.iter().any(is_loss),
+            is_slot_lost: findings.iter().any(Finding::is_lost_position),
             ..self
         }
     }
