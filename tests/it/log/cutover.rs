@@ -182,7 +182,9 @@ async fn cutover_and_rollback_preserve_events_order_and_partitions() {
         .wait_for_phase(i64::try_from(after_debezium.len()).unwrap())
         .await;
     let too_early = setup.run_command("adopt", &[]);
-    too_early.assert_exit(3, &["stop every outboxd replica"]);
+    assert_eq!(too_early.code, 3, "{too_early}");
+    let advice = "stop every outboxd replica";
+    assert!(too_early.stderr.contains(advice), "{too_early}");
     // This makes Debezium's stored offset unusable.
     database.wait_for_wal_release().await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
