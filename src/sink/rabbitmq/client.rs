@@ -67,10 +67,14 @@ impl Client {
         }
     }
 
-    /// Returns a new client if the login has changed since this one connected.
+    /// Returns a new client if the login has changed since this one opened its connection.
+    ///
+    /// A client without an open connection has no successor, because its next attempt reads the login.
+    /// Replacing it during that attempt would duplicate the events that it has just sent.
     pub(super) fn successor(&self) -> Option<Self> {
-        // A client that is connecting has just read its login.
+        // While this lock is held, an open connection is the one that was made with these options.
         let attempts = self.attempts.try_lock().ok()?;
+        self.current()?;
         let options = &attempts.options;
 
         let login = options.read_login()?;

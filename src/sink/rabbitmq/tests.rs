@@ -4,8 +4,10 @@ mod mock;
 
 use std::time::Duration;
 
+use parking_lot::Mutex;
+
 use super::*;
-use crate::model::{Header, Record, TopicName, UnsentReason};
+use crate::model::{Header, Record, Renewal, TopicName, UnsentReason};
 use crate::sink::queued::{EncodedMessage, ErrorKind, Transport};
 
 type Outcome = Result<(), ErrorKind>;
@@ -122,4 +124,29 @@ async fn each_message_of_a_round_has_its_own_outcome() {
         let outcomes = send(&client, &[routed, EVENT, routed]).await;
         assert_eq!(outcomes, [Ok(()), if_unbound, Ok(())]);
     }
+}
+
+#[tokio::test]
+async fn only_a_connected_client_has_a_successor_for_a_new_login() {
+    let password = Arc::new(Mutex::new("first"));
+    let stored_password = Arc::clone(&password);
+    let renewal = Renewal::new(move |_: &Login| {
+        Ok(Login::Password {
+            username: "relay".to_owned(),
+            password: (*stored_password.lock()).into(),
+        })
+    });
+    let client = Client::new(RabbitMqOptions {
+        renewal: Some(renewal),
+        ..connect(Unroutable::Wait).await.options
+    });
+
+    client.connect().await.unwrap();
+    assert!(client.successor().is_none());
+
+    *password.lock() = "second";
+    assert!(client.successor().is_some());
+
+    client.close_connection().await;
+    assert!(client.successor().is_none());
 }
