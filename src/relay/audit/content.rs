@@ -24,6 +24,7 @@ pub(super) struct ContentMatches {
     /// The absent rows, by the hash of their topic, key and value.
     contents: HashMap<u64, Twins>,
     /// The records that have one of those contents, and an id. Their rows need no other record.
+    /// Empty unless `may_omit_twins`.
     identified: HashSet<Digest>,
     /// The newest timestamp of each topic's records that match no row.
     unexplained: HashMap<String, i64>,
@@ -31,6 +32,8 @@ pub(super) struct ContentMatches {
     are_expected: bool,
     /// Whether the `id` header has a row's id. Otherwise, every record counts as having none.
     has_row_ids: bool,
+    /// Whether rows outside the selection may have the content of a selected row.
+    may_omit_twins: bool,
     /// Without the value, the content cannot tell the rows of a key apart.
     pub(super) is_value_ignored: bool,
 }
@@ -88,6 +91,7 @@ impl ContentMatches {
             are_expected: matches!(config, StoredEvents::Polled(_))
                 || search.survey.topic_without_ids.is_some(),
             has_row_ids: search.has_row_ids,
+            may_omit_twins: assumptions.may_omit_twins,
             is_value_ignored: ValueForm::of(&rows.translator) == ValueForm::Ignored,
             ..Self::default()
         };
@@ -112,26 +116,36 @@ impl ContentMatches {
         let spans = readable.map(whole).collect();
         let decoder = rows.comparison().decoder();
         let read = reader.read(spans, (matches, decoder), |(matches, decoder), record| {
-            let evidence = Evidence::of_record(record, "", decoder);
-            let naming = evidence.filter(|it| it.names_row(matches.has_row_ids));
-            match (naming.map(|it| it.digest), record_content(record, decoder)) {
-                (None, Some(content)) => {
-                    matches.add_record(record.topic(), content, record.timestamp());
-                }
-                (Some(digest), Some(content)) if matches.contents.contains_key(&content) => {
-                    matches.identified.insert(digest);
-                }
-                _ => {}
-            }
+            matches.examine(record, decoder);
             Continue(())
         });
         let ((mut matches, decoder), _) = read.await.map_err(read_error)?;
         decoder.check()?;
 
-        if assumptions.may_omit_twins && matches.matched() > 0 {
+        if matches.may_omit_twins && matches.matched() > 0 {
             Box::pin(matches.count_rows_in_outbox(config)).await?;
         }
         Ok(matches)
+    }
+
+    /// Counts a record that has no id. Notes one that has an id only if twins may be counted.
+    fn examine(&mut self, record: &ConsumedRecord<'_>, decoder: &mut RecordDecoder) {
+        let evidence = Evidence::of_record(record, "", decoder);
+        match evidence.filter(|evidence| evidence.names_row(self.has_row_ids)) {
+            None => {
+                if let Some(content) = record_content(record, decoder) {
+                    self.add_record(record.topic(), content, record.timestamp());
+                }
+            }
+            Some(evidence) => {
+                if self.may_omit_twins
+                    && let Some(content) = record_content(record, decoder)
+                    && self.contents.contains_key(&content)
+                {
+                    self.identified.insert(evidence.digest);
+                }
+            }
+        }
     }
 
     /// Reads the whole outbox, because a record may be that of a row outside the selection.

@@ -1,7 +1,12 @@
 //! A known loss is a state until the printed command has sent exactly the missing events.
 
-use super::fixture::{Fixture, PASSWORD, Role, insert};
-use crate::support::missing_events::{OpenGap, open_gaps, wait_for_open_gap};
+use rdkafka::producer::BaseRecord;
+
+use super::fixture::{Fixture, PASSWORD, Role, insert, keys, pause};
+use crate::support::database::OUTBOX_DDL;
+use crate::support::missing_events::{
+    OpenGap, open_gaps, wait_for_open_gap, wait_until_gaps_close,
+};
 use crate::support::outboxd::Outboxd;
 use crate::support::services::{Services, scratch_dir};
 use crate::support::{eventually, topic};
@@ -92,4 +97,26 @@ async fn printed_command_repairs_table_without_time_column() {
 #[tokio::test(flavor = "multi_thread")]
 async fn printed_command_repairs_gap_that_is_not_stored() {
     assert_repairs_despite_retention(Role::Reader).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn record_of_an_older_twin_proves_no_lost_row() {
+    // This row precedes the slot. An earlier worker sends it, without an id.
+    let schema = format!("{OUTBOX_DDL} {}", insert("twin", 1));
+    let fixture = Fixture::create(Services::shared(), &schema, Role::Owner).await;
+    let mut outboxd = fixture.start_with_checkpoint().await;
+    fixture.deliver("other").await;
+
+    pause(&mut outboxd).await;
+    fixture.run_unpublished(&insert("twin", 1)).await;
+
+    let topic = fixture.topic();
+    let value = topic::read_all(fixture.kafka(), &topic)[0].value_text();
+    let record = BaseRecord::to(&topic).key("twin-1").payload(value.as_str());
+    topic::write_record(fixture.kafka(), record);
+    outboxd.send_control("resume").await;
+
+    let gap = wait_for_open_gap(&outboxd, "missing").await;
+    assert_eq!(fixture.send(&gap, 0), keys("twin", 1));
+    wait_until_gaps_close(&outboxd).await;
 }
