@@ -159,11 +159,10 @@ impl Report<'_> {
             format!("# Review the guesses in {file}: {guesses}.")
         }));
         if draft.is_polled() {
-            let purpose = match self.can_compare {
-                true => "     # if you are replacing a worker: compares the messages of both",
-                false => {
-                    "     # if you are replacing a worker: shows messages to compare with its code"
-                }
+            let purpose = if self.can_compare {
+                "     # if you are replacing a worker: compares the messages of both"
+            } else {
+                "     # if you are replacing a worker: shows messages to compare with its code"
             };
             steps.extend([
                 self.command("adopt", purpose),

@@ -111,12 +111,12 @@ impl SlotRecovery<'_> {
 
     /// Returns whether the connector has to wait before it can replace the slot.
     fn must_wait(&self, findings: &[Finding]) -> bool {
-        let mut failures = findings.iter().filter(|finding| finding.is_failure());
         if self.starts_again() {
             // Exactly-once delivery tests the brokers before the snapshot takes its position.
-            return failures.next().is_some() || Guarantee::for_wal(self.config).is_some();
+            return findings.iter().any(Finding::is_failure)
+                || Guarantee::for_wal(self.config).is_some();
         }
-        failures.any(|finding| finding.cause == Some(Cause::PositionLost))
+        findings.iter().any(Finding::is_lost_position)
     }
 
     /// Returns whether a slot that nobody has asked for is justified here, although it retains WAL.

@@ -468,14 +468,16 @@ impl Gap {
         }
 
         let (state, statement) = self.assess();
-        let (purpose, flags) = match self.result.iter().any(|it| it.has_nothing_to_send) {
-            true => ("No row is known to be missing. For the next steps", ""),
-            false => ("To send the missing events", " --send"),
+        let result = self.result.as_ref();
+        let (purpose, flags) = if result.is_some_and(|result| result.has_nothing_to_send) {
+            ("No row is known to be missing. For the next steps", "")
+        } else {
+            ("To send the missing events", " --send")
         };
         GapView {
             id,
             state,
-            missing: self.result.as_ref().map_or(0, |result| result.missing),
+            missing: result.map_or(0, |result| result.missing),
             description: format!(
                 "{statement}. See `outboxd runbook gap`. {purpose}, run: {}",
                 self.audit_command(config, is_stored, flags)
