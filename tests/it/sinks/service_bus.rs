@@ -311,10 +311,8 @@ async fn rotated_key_and_policy_are_used() {
 
     store("new;SharedAccessKey=second");
     database.wait_for_confirmed_lsn().await;
-
-    // The refused producer can load the new key and send just before it is replaced.
     let accepted = bus.accepted().into_iter().map(|message| message.id);
-    assert_eq!(deduplicate(accepted), [id.to_string()]);
+    assert_eq!(Vec::from_iter(accepted), [id.to_string()]);
     assert_eq!(outboxd.stop().await, 0);
 }
 
