@@ -45,6 +45,27 @@ async fn wait_for_metric(outboxd: &Outboxd, series: &str, predicate: impl Fn(f64
     .await
 }
 
+/// Scrapes the processes until one of them has exported each metric, and returns all responses.
+/// A process listens before its connector has registered the metrics of its source.
+async fn scrape_until_exported(processes: &[&Outboxd], names: &BTreeSet<String>) -> String {
+    let mut responses = String::new();
+    for name in names {
+        let declaration = format!("# TYPE {name} ");
+        eventually(&format!("{name} is exported"), async || {
+            if !responses.contains(&declaration) {
+                for process in processes {
+                    let (code, text) = process.get("/metrics").await;
+                    assert_eq!(code, 200);
+                    responses.push_str(&text);
+                }
+            }
+            responses.contains(&declaration).then_some(())
+        })
+        .await;
+    }
+    responses
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn rules_and_documentation_match_exported_metrics() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
@@ -59,17 +80,6 @@ async fn rules_and_documentation_match_exported_metrics() {
     setup.set("outboxd.database.login.file", password.to_str().unwrap());
     setup.set("outboxd.cleanup.after", "2 days");
     let outboxd = setup.start().await;
-    eventually("the optional metrics are exported", async || {
-        let (_, text) = outboxd.get("/metrics").await;
-        let has_broker_metrics = text.contains("outboxd_broker_up{");
-        let all = [
-            "outboxd_token_expiry",
-            "outboxd_table_rows{",
-            "outboxd_open_gaps{",
-        ];
-        (has_broker_metrics && all.iter().all(|item| text.contains(item))).then_some(())
-    })
-    .await;
     database.insert_event("CLM-1", "{}").await;
     wait_for_metric(
         &outboxd,
@@ -78,35 +88,12 @@ async fn rules_and_documentation_match_exported_metrics() {
     )
     .await;
     database.wait_until_confirmed().await;
-    let (code, text) = outboxd.get("/metrics").await;
-    assert_eq!(code, 200);
     let polled = PolledOutbox::with_outbox(Services::shared()).await;
     let polling = polled.instance_setup("single").spawn();
-    eventually("the polling metrics are exported", async || {
-        let (_, text) = polling.get("/metrics").await;
-        text.contains("outbox_lag_seconds{").then_some(())
-    })
-    .await;
-    let (_, polling_metrics) = polling.get("/metrics").await;
     let captured = CdcFixture::with_changes();
     let cdc = captured.setup.spawn();
-    let (_, cdc_metrics) = cdc.get("/metrics").await;
     let logged = Outbox::new().await;
     let binlog = logged.start().await;
-    let binlog_metrics = eventually("the binlog's headroom is exported", async || {
-        let (_, text) = binlog.get("/metrics").await;
-        Some(text).filter(|it| it.contains("outboxd_binlog_headroom_seconds{"))
-    })
-    .await;
-    // Collect the metric family names, which have no histogram suffixes.
-    let exported: BTreeSet<String> = text
-        .lines()
-        .chain(polling_metrics.lines())
-        .chain(cdc_metrics.lines())
-        .chain(binlog_metrics.lines())
-        .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next())
-        .map(str::to_owned)
-        .collect();
     let documentation = read("docs/reference/metrics.md");
     // None of these processes is a worker, whose metrics are in the last section.
     let in_tables = documentation
@@ -119,6 +106,13 @@ async fn rules_and_documentation_match_exported_metrics() {
         .filter(|word| word.starts_with("process_"));
     let documented = in_tables.chain(process_metrics).map(str::to_owned);
     let documented: BTreeSet<String> = documented.collect();
+    let text = scrape_until_exported(&[&outboxd, &polling, &cdc, &binlog], &documented).await;
+    // Collect the metric family names, which have no histogram suffixes.
+    let exported: BTreeSet<String> = text
+        .lines()
+        .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next())
+        .map(str::to_owned)
+        .collect();
     assert_eq!(documented, exported);
     assert!(
         !outboxd.log().contains("Client stats"),
@@ -138,9 +132,7 @@ async fn rules_and_documentation_match_exported_metrics() {
     );
     // Every metric has help text.
     for name in &exported {
-        let help = format!("# HELP {name} ");
-        let all = [&text, &polling_metrics, &cdc_metrics, &binlog_metrics];
-        assert!(all.iter().any(|item| item.contains(&help)), "{name}");
+        assert!(text.contains(&format!("# HELP {name} ")), "{name}");
     }
 }
 
