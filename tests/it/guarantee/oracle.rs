@@ -117,8 +117,12 @@ impl Oracle {
     pub async fn assert_delivered_without_page(&mut self, relay: &Relay) {
         self.assert_arrived_in_order(relay).await;
 
-        let is_quiet = |verdict: &Verdict| verdict.has_audited_gaps().then(|| verdict.is_quiet());
-        assert!(relay.wait_until("the audits have ended", is_quiet).await);
+        // An interruption is reported until an acknowledgement, which can follow the event's arrival.
+        let is_quiet = |verdict: &Verdict| {
+            (verdict.is_ready && verdict.has_audited_gaps()).then(|| verdict.is_quiet())
+        };
+        let description = "outboxd is ready, and the audits have ended";
+        assert!(relay.wait_until(description, is_quiet).await);
     }
 
     /// Checks that every event arrives, in the order of its key.

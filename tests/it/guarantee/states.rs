@@ -157,6 +157,12 @@ async fn visit_states(steps: &mut dyn Steps, cause: &'static str, alert: &'stati
         .await;
     steps.commit(1).await;
     steps.wait_for_events().await;
+    // A consumer can have the event before outboxd counts it, and its time is recorded last.
+    let process = steps.relay().on_call().outboxd;
+    eventually("the acknowledgement is recorded", async || {
+        process.overview().await["seconds_since_last_event"].as_f64()
+    })
+    .await;
     let healthy = assert_shown("healthy", steps.relay(), Expected::HEALTHY).await;
     assert_eq!(healthy["events"], 1);
     assert!(healthy["seconds_since_last_event"].is_number());
