@@ -164,6 +164,16 @@ async fn rollback_keeps_the_position_that_is_held_for_a_lost_slot(role: Role) {
 
     lose_slot_while_running(&mut deployment).await;
     deployment.assert_waiting(&["position_lost"]).await;
+    // The loss is reported before the position is held.
+    let is_held = |verdict: &Verdict| {
+        verdict
+            .failure()
+            .filter(|it| it.contains("holds every event"))
+    };
+    deployment
+        .relay
+        .wait_until("a position is held", is_held)
+        .await;
     deployment.stop().await;
     deployment.write(OUTBOX, 3, Rows::Deleted).await;
 

@@ -358,7 +358,14 @@ async fn registered_connector_holds_a_position() {
     .await;
 
     drop_slot(&database, &database.name).await;
-    worker.api.wait_for_state("shop", "FAILED").await;
+    // The task is reported as failed while the slot is still being created. An event that is
+    // written before the position is held would be in the gap.
+    eventually("the task reports the held position", async || {
+        let status = worker.api.wait_for_state("shop", "FAILED").await;
+        let trace = status["tasks"][0]["trace"].as_str()?;
+        trace.contains("holds every event").then_some(())
+    })
+    .await;
     database
         .execute(&insert_and_delete_sql("outbox", "held"))
         .await;
