@@ -4,9 +4,9 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::Setup;
+use crate::support::eventually;
+use crate::support::outboxd::{Setup, State};
 use crate::support::services::{DedicatedKafka, Services};
-use crate::support::{eventually, http};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn readiness_fails_while_broker_is_halted_and_recovers() {
@@ -108,18 +108,10 @@ async fn health_command_exit_code_reflects_instance_health() {
     let (code, text) = run_health(&url);
     assert_eq!(code, Some(0), "{text}");
     assert!(text.contains(r#""state":"streaming""#), "{text}");
-    let (_, _) = http::request(
-        &outboxd.http_address().unwrap(),
-        "PUT",
-        "/connectors/test/pause",
-        "",
-    )
-    .await;
-    let text = eventually("the paused instance is not ready", async || {
-        let (code, text) = run_health(&url);
-        (code == Some(1)).then_some(text)
-    })
-    .await;
+    outboxd.send_control("pause").await;
+    outboxd.wait_for_state(State::Paused).await;
+    let (code, text) = run_health(&url);
+    assert_eq!(code, Some(1), "{text}");
     assert!(text.contains("paused; resume with"), "{text}");
     assert_eq!(run_health("/health/live").0, Some(0));
     assert_eq!(outboxd.stop().await, 0);
