@@ -5,6 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::{Value, json};
+use time::{OffsetDateTime, UtcOffset};
 
 use super::outboxd::Setup;
 use super::services::{Services, dev_script_path, run_dev_script, send_signal};
@@ -204,6 +205,22 @@ pub fn event_document(order: &str, kind: &str, payload: &str) -> Value {
         "Published": false, "PublishedAt": null,
         "CreatedAt": format!("2026-12-17T10:{minute:02}:{second:02}.{:06}Z", now % SECOND),
     })
+}
+
+/// Formats a time without trailing zeros, with an offset of some hours.
+pub fn format_time(time: OffsetDateTime, hours: i8) -> Value {
+    let time = time.to_offset(UtcOffset::from_hms(hours, 0, 0).unwrap());
+    let (date, (hour, minute, second, millis)) = (time.date(), time.to_hms_milli());
+    let fraction = format!(".{millis:03}");
+    let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
+    let zone = if hours == 0 {
+        "Z".to_owned()
+    } else {
+        format!("+{hours:02}:00")
+    };
+    json!(format!(
+        "{date}T{hour:02}:{minute:02}:{second:02}{fraction}{zone}"
+    ))
 }
 
 impl Drop for MockCosmos {

@@ -1,8 +1,9 @@
 //! Handling of Cosmos DB error responses.
 
 use serde_json::{Value, json};
+use time::OffsetDateTime;
 
-use crate::support::cosmos::{MockCosmos, event_document};
+use crate::support::cosmos::{MockCosmos, event_document, format_time};
 use crate::support::eventually;
 use crate::support::outboxd::Outboxd;
 use crate::support::service_bus::MockServiceBus;
@@ -55,7 +56,9 @@ async fn transient_errors_do_not_lose_or_duplicate_events() {
     outboxd.wait_until_publishing().await;
     let mut ids = Vec::new();
     for (verb, kind, status, substatus, is_executed, follow_up) in TRANSIENT_ERRORS {
-        let event = event_document("ORD-1", "OrderPlaced", "{}");
+        let mut event = event_document("ORD-1", "OrderPlaced", "{}");
+        // An old event would cause a warning that it is late.
+        event["CreatedAt"] = format_time(OffsetDateTime::now_utc(), 0);
         let mut fault = json!({"verb": verb, "kind": kind, "status": status, "substatus": substatus, "after": is_executed,
                                "retry_after_ms": 5});
         if verb == "PATCH" {

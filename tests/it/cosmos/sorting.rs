@@ -1,25 +1,9 @@
 //! Backlogs that the server cannot sort by time, and results that start with an empty page.
 
 use serde_json::{Value, json};
-use time::{Duration, OffsetDateTime, UtcOffset};
+use time::{Duration, OffsetDateTime};
 
-use crate::support::cosmos::{MockCosmos, event_document};
-
-/// Formats a time without trailing zeros, with an offset of some hours.
-fn text(time: OffsetDateTime, hours: i8) -> Value {
-    let time = time.to_offset(UtcOffset::from_hms(hours, 0, 0).unwrap());
-    let (date, (hour, minute, second, millis)) = (time.date(), time.to_hms_milli());
-    let fraction = format!(".{millis:03}");
-    let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
-    let zone = if hours == 0 {
-        "Z".to_owned()
-    } else {
-        format!("+{hours:02}:00")
-    };
-    json!(format!(
-        "{date}T{hour:02}:{minute:02}:{second:02}{fraction}{zone}"
-    ))
-}
+use crate::support::cosmos::{MockCosmos, event_document, format_time};
 
 /// A name, the paths without an index, the milliseconds between events, and the value of
 /// `CreatedAt` for an event's number and time.
@@ -31,21 +15,23 @@ type Case = (
 );
 
 const CASES: [Case; 8] = [
-    ("trimmed", &[], 100, |_, time| text(time, 0)),
-    ("dense", &[], 20, |_, time| text(time, 0)),
+    ("trimmed", &[], 100, |_, time| format_time(time, 0)),
+    ("dense", &[], 20, |_, time| format_time(time, 0)),
     ("summer", &[], 1000, |n, time| {
-        text(time, if n < 40 { 2 } else { 1 })
+        format_time(time, if n < 40 { 2 } else { 1 })
     }),
     // As text, this event is neither the first nor the last.
     ("stray", &[], 600_000, |n, time| {
-        text(time, i8::from(n == 30))
+        format_time(time, i8::from(n == 30))
     }),
     ("mixed", &[], 1000, |n, time| match n % 2 {
-        0 => text(time, 0),
+        0 => format_time(time, 0),
         _ => json!(time.unix_timestamp()),
     }),
-    ("unindexed", &["/CreatedAt"], 20, |_, time| text(time, 0)),
-    ("equal", &[], 0, |_, time| text(time, 0)),
+    ("unindexed", &["/CreatedAt"], 20, |_, time| {
+        format_time(time, 0)
+    }),
+    ("equal", &[], 0, |_, time| format_time(time, 0)),
     ("untimed", &["/*"], 0, |_, _| Value::Null),
 ];
 
@@ -104,7 +90,7 @@ async fn age_of_backlog_is_found_after_empty_pages_and_dead_events() {
     let event = |number| {
         let mut event = event_document(&format!("ORD-{number}"), "OrderChanged", "{}");
         let age = Duration::minutes(if number < 25 { 600 } else { 20 });
-        event["CreatedAt"] = text(OffsetDateTime::now_utc() - age, 0);
+        event["CreatedAt"] = format_time(OffsetDateTime::now_utc() - age, 0);
         event["Attempts"] = json!(if number < 25 { 10 } else { 0 });
         event
     };
