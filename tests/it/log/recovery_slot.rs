@@ -360,12 +360,10 @@ async fn registered_connector_holds_a_position() {
     drop_slot(&database, &database.name).await;
     // The task is reported as failed while the slot is still being created. An event that is
     // written before the position is held would be in the gap.
-    eventually("the task reports the held position", async || {
-        let status = worker.api.wait_for_state("shop", "FAILED").await;
-        let trace = status["tasks"][0]["trace"].as_str()?;
-        trace.contains("holds every event").then_some(())
-    })
-    .await;
+    wait_for_detail(&worker.process, "position_lost", "holds every event").await;
+    let status = worker.api.wait_for_state("shop", "FAILED").await;
+    let trace = status["tasks"][0]["trace"].as_str().expect("a trace");
+    assert!(trace.contains("holds every event"), "{trace}");
     database
         .execute(&insert_and_delete_sql("outbox", "held"))
         .await;
