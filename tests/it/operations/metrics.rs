@@ -45,21 +45,20 @@ async fn wait_for_metric(outboxd: &Outboxd, series: &str, predicate: impl Fn(f64
     .await
 }
 
-/// Scrapes the processes until one of them has exported each metric, and returns all responses.
+/// Scrapes the processes until one of them has exported each text, and returns all responses.
 /// A process listens before its connector has registered the metrics of its source.
-async fn scrape_until_exported(processes: &[&Outboxd], names: &BTreeSet<String>) -> String {
+async fn scrape_until_exported(processes: &[&Outboxd], texts: &[impl AsRef<str>]) -> String {
     let mut responses = String::new();
-    for name in names {
-        let declaration = format!("# TYPE {name} ");
-        eventually(&format!("{name} is exported"), async || {
-            if !responses.contains(&declaration) {
+    for expected in texts.iter().map(AsRef::as_ref) {
+        eventually(&format!("'{expected}' is exported"), async || {
+            if !responses.contains(expected) {
                 for process in processes {
                     let (code, text) = process.get("/metrics").await;
                     assert_eq!(code, 200);
                     responses.push_str(&text);
                 }
             }
-            responses.contains(&declaration).then_some(())
+            responses.contains(expected).then_some(())
         })
         .await;
     }
@@ -80,6 +79,13 @@ async fn rules_and_documentation_match_exported_metrics() {
     setup.set("outboxd.database.login.file", password.to_str().unwrap());
     setup.set("outboxd.cleanup.after", "2 days");
     let outboxd = setup.start().await;
+    let optional = [
+        "outboxd_broker_up{",
+        "outboxd_token_expiry",
+        "outboxd_table_rows{",
+        "outboxd_open_gaps{",
+    ];
+    scrape_until_exported(&[&outboxd], &optional).await;
     database.insert_event("CLM-1", "{}").await;
     wait_for_metric(
         &outboxd,
@@ -90,10 +96,12 @@ async fn rules_and_documentation_match_exported_metrics() {
     database.wait_until_confirmed().await;
     let polled = PolledOutbox::with_outbox(Services::shared()).await;
     let polling = polled.instance_setup("single").spawn();
+    scrape_until_exported(&[&polling], &["outbox_lag_seconds{"]).await;
     let captured = CdcFixture::with_changes();
     let cdc = captured.setup.spawn();
     let logged = Outbox::new().await;
     let binlog = logged.start().await;
+    scrape_until_exported(&[&binlog], &["outboxd_binlog_headroom_seconds{"]).await;
     let documentation = read("docs/reference/metrics.md");
     // None of these processes is a worker, whose metrics are in the last section.
     let in_tables = documentation
@@ -106,7 +114,8 @@ async fn rules_and_documentation_match_exported_metrics() {
         .filter(|word| word.starts_with("process_"));
     let documented = in_tables.chain(process_metrics).map(str::to_owned);
     let documented: BTreeSet<String> = documented.collect();
-    let text = scrape_until_exported(&[&outboxd, &polling, &cdc, &binlog], &documented).await;
+    let declarations = Vec::from_iter(documented.iter().map(|name| format!("# TYPE {name} ")));
+    let text = scrape_until_exported(&[&outboxd, &polling, &cdc, &binlog], &declarations).await;
     // Collect the metric family names, which have no histogram suffixes.
     let exported: BTreeSet<String> = text
         .lines()
