@@ -70,8 +70,11 @@ impl ActivityCounters {
         if any_events {
             self.last_event_millis.store(millis(now), Ordering::Relaxed);
         }
-        self.confirmed
-            .store(confirmed.lsn().offset(), Ordering::Relaxed);
+        // Each connection begins without a position.
+        if confirmed != ConfirmedLsn::NONE {
+            self.confirmed
+                .store(confirmed.lsn().offset(), Ordering::Relaxed);
+        }
     }
 
     pub(super) fn set_in_flight(&self, events: usize, bytes: usize) {

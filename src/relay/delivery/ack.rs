@@ -207,10 +207,9 @@ impl<P: Copy + Default + Ord> AckWindow<P> {
         self.failed_from = Some(failed_from);
     }
 
-    /// Discards all positions because they refer to a different WAL: the timeline or system
-    /// identifier changed, or the WAL ends before the position already received. This includes the
-    /// confirmed position, which could be past unsent transactions in the new WAL. Events remain in
-    /// flight.
+    /// Discards all positions because they may refer to a different WAL, as after a failover or a
+    /// restore. This includes the confirmed position, which could be past unsent transactions in the
+    /// new WAL. Events remain in flight.
     pub fn forget_positions(&mut self) {
         self.commits.clear();
         self.open_from = None;

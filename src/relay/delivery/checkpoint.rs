@@ -33,6 +33,8 @@ pub(crate) struct Transaction {
     pub(super) commit_time: Timestamp,
     /// Its ID, if the source has any.
     pub(super) xid: Xid,
+    /// A checksum of a non-transactional message, or 0.
+    pub(super) checksum: u32,
 }
 
 impl Transaction {
@@ -44,6 +46,7 @@ impl Transaction {
             commit,
             commit_time,
             xid: Xid::NONE,
+            checksum: 0,
         }
     }
 }
@@ -54,6 +57,7 @@ impl From<Begin> for Transaction {
             commit: Checkpoint::Wal(begin.final_lsn),
             commit_time: begin.commit_time,
             xid: begin.xid,
+            checksum: 0,
         }
     }
 }

@@ -124,7 +124,7 @@ impl ResumeHistory {
     /// Keeps what remains a proof after a failover or a restore (rule R18).
     ///
     /// The new WAL reuses the positions and IDs of lost transactions, but not their commit times.
-    /// A non-transactional message has only its position, and is therefore forgotten. The rows in
+    /// A non-transactional message has no such time, and is therefore forgotten. The rows in
     /// flight stay, because the history must still end before them if their producer fails.
     fn on_diverged(&mut self, wal_end: Lsn) {
         let can_recur = |transaction: &Transaction| {

@@ -14,14 +14,15 @@ use crate::relay::error::Failure;
 use crate::source::postgres::SystemIdentity;
 
 impl Delivery {
-    /// Records a new connection to `system`.
+    /// Records a new connection to `system`, which must earn each position that it confirms. A restored
+    /// server can look like the previous one, but have other events before the same position (rule R1).
     pub(crate) fn on_connected(&mut self, system: SystemIdentity) -> StreamContinuity {
         self.disconnected_at = None;
         self.status.set_initial_wal_end(system.wal_end);
+        self.window.forget_positions();
 
         let continuity = self.resume.on_connected(system);
         if continuity != StreamContinuity::Continues {
-            self.window.forget_positions();
             self.isolation = Isolation::default();
             self.high_water = HighWaterMark::default();
         }
@@ -38,7 +39,6 @@ impl Delivery {
     pub(crate) fn avoid_partial_repeat(&mut self, start: Lsn, had_other_reader: bool) {
         if had_other_reader || !self.resume.is_complete_from(start) {
             self.resume.restart_at(start);
-            self.window.forget_positions();
         }
     }
 
@@ -73,19 +73,19 @@ impl Delivery {
     }
 
     /// Starts a series of rows that were read from a table, and that were written at about this
-    /// time. It ends with [`Checkpoint::None`], unless it is a snapshot.
+    /// time. It ends with [`Checkpoint::None`].
     pub(crate) fn begin_rows(&mut self, written: Timestamp) -> Result<(), Failure> {
         self.begin(Transaction::new(Checkpoint::None, written))
     }
 
     /// Starts a non-transactional message, which is treated as its own transaction. Its timestamp
-    /// is not part of its identity, because it changes when the message is resent.
-    pub(crate) fn begin_message(&mut self, begin: Begin) -> Result<(), Failure> {
-        let identity = Begin {
-            commit_time: Transaction::NO_TIME,
-            ..begin
+    /// changes when it is resent, so its content identifies it instead.
+    pub(crate) fn begin_message(&mut self, begin: Begin, content: &[u8]) -> Result<(), Failure> {
+        let identity = Transaction {
+            checksum: crc32fast::hash(content),
+            ..Transaction::new(Checkpoint::Wal(begin.final_lsn), Transaction::NO_TIME)
         };
-        self.begin_with_identity(identity.into(), begin.commit_time)
+        self.begin_with_identity(identity, begin.commit_time)
     }
 
     fn begin_with_identity(

@@ -233,7 +233,7 @@ impl WalLoop<'_> {
         let begin = Position::from_non_transactional_message(end, send_time).begin;
         self.transactions
             .begin(begin, message.content, self.delivery)?;
-        self.delivery.begin_message(begin)?;
+        self.delivery.begin_message(begin, message.content)?;
 
         self.handle_row_message(Message::Logical(message), end)
             .await?;
