@@ -148,6 +148,8 @@ impl Inventory {
         for offset in search.offsets {
             let owner = if offset.is_debeziums {
                 "Debezium has stored it, and can resume from it"
+            } else if offset.trace_of_slot.is_some() {
+                "it stays as long as the slot; run this again once that is dropped"
             } else {
                 "a connector with the same name and other settings has stored it"
             };

@@ -1,6 +1,7 @@
-//! Reads the offsets that Debezium has stored.
+//! Reads the offsets that Debezium, or outboxd in its place, has stored.
 
 mod other_topics;
+mod own;
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -10,13 +11,13 @@ use jaded::{Parser, PrimitiveType, Value as JavaValue};
 use serde_json::Value;
 
 pub(super) use other_topics::search_other_topics;
+pub(super) use own::{find_own_position, is_own_text};
+pub(crate) use own::{is_own, return_offset, worker_offset};
 
 use crate::config::{OffsetStore, Settings};
 use crate::model::Lsn;
 use crate::sink::ReadLimits;
 
-/// The start of the names of the fields that Debezium does not write.
-const OWN_PREFIX: &str = "outboxd_";
 /// The timeout for reading offsets from the brokers.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -36,14 +37,6 @@ impl DebeziumOffset {
     /// end of a transaction, and rows of the next transaction can precede that position in the WAL.
     pub fn is_behind(&self, confirmed: Lsn) -> bool {
         self.processed < confirmed && self.commit.is_none_or(|commit| commit < confirmed)
-    }
-
-    /// Returns the offset from which Debezium resumes after a confirmed position.
-    pub(crate) fn encode_confirmed(confirmed: Lsn) -> Value {
-        let lsn = confirmed.offset();
-        serde_json::json!({
-            "lsn": lsn, "lsn_proc": lsn, "lsn_commit": lsn, "messageType": "COMMIT", "txId": 0, "ts_usec": 0
-        })
     }
 
     pub(super) fn parse(offset: &Value) -> Option<Self> {
@@ -81,9 +74,15 @@ pub(super) async fn find<O>(
     find_except(config, None, |_| false, matches_source, parse).await
 }
 
-/// Like [`find`], but returns the latest offset in a topic that is not `is_ignored`. Compaction may
-/// have removed it.
-pub(super) async fn find_except<O>(
+/// Returns the latest offset in the WAL that is not outboxd's own. Compaction may have removed it.
+pub(super) async fn find_debezium_offset(
+    config: &Settings,
+    limits: Option<ReadLimits>,
+) -> OffsetLookup {
+    find_except(config, limits, is_own_text, |_| true, DebeziumOffset::parse).await
+}
+
+async fn find_except<O>(
     config: &Settings,
     limits: Option<ReadLimits>,
     is_ignored: fn(&[u8]) -> bool,
@@ -141,16 +140,8 @@ pub(super) async fn values_of_debezium(
     config: &Settings,
     topic: &str,
 ) -> Result<StoredOffsets, String> {
-    let is_ignored =
-        |value: &[u8]| is_own(&serde_json::from_slice::<Value>(value).unwrap_or_default());
-    let values = read_values(config, topic, None, is_ignored).await?;
+    let values = read_values(config, topic, None, is_own_text).await?;
     Ok(values.unwrap_or_default())
-}
-
-/// Returns whether outboxd has written an offset.
-pub(super) fn is_own(offset: &Value) -> bool {
-    let mut fields = offset.as_object().into_iter().flatten();
-    fields.any(|(name, _)| name.starts_with(OWN_PREFIX))
 }
 
 /// Returns the connector's offset in a file.

@@ -263,7 +263,7 @@ impl Fleet {
                 (&mut task.offset, task.status.confirmed())
                 && last.replace(confirmed) != Some(confirmed)
             {
-                self.offsets.add(key.clone(), confirmed);
+                self.offsets.add(key, confirmed);
             }
         }
     }

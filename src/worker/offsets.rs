@@ -1,7 +1,8 @@
 //! Keeps Debezium's offsets current, so that Kafka Connect can take the connectors back.
 //!
 //! Debezium refuses to start from an offset whose WAL is gone. outboxd itself resumes from the slot,
-//! so a failure here never affects delivery.
+//! so a failure here never affects delivery. It reads the offset only to notice a slot that was lost
+//! together with its state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,16 +11,21 @@ use tokio::time::Instant;
 
 use crate::config::{Connector, OffsetStore};
 use crate::model::{Lsn, scale_interval};
-use crate::relay::DebeziumOffset;
+use crate::relay::worker_offset;
 use crate::sink::{ConfigRecord, ConfigTopic};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The interval after a failure, during which the worker does not read its config topic.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The topic and the key of a connector's offset.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct OffsetKey(String, String);
+/// The topic and the key of a connector's offset, and the source that the offset names.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct OffsetKey {
+    topic: String,
+    key: String,
+    database: String,
+    slot: String,
+}
 
 impl OffsetKey {
     /// Returns `None` unless the connector reads the WAL and its offset belongs in the worker's topic.
@@ -29,21 +35,37 @@ impl OffsetKey {
         let OffsetStore::Topic(topic) = &config.offsets else {
             return None;
         };
-        let key = config.offset_key("server");
-        (!config.is_set("offsets.storage.topic")).then(|| Self(topic.clone(), key))
+        (!config.is_set("offsets.storage.topic")).then(|| Self {
+            topic: topic.clone(),
+            key: config.offset_key("server"),
+            database: config.source.database.clone(),
+            slot: config.source.slot.to_string(),
+        })
+    }
+
+    fn to_record(&self, confirmed: Lsn) -> ConfigRecord {
+        let offset = worker_offset(confirmed, &self.database, &self.slot);
+        ConfigRecord {
+            key: self.key.clone(),
+            value: Some(offset.to_string().into_bytes()),
+        }
     }
 }
 
 #[derive(Default)]
 pub(super) struct Offsets {
-    pending: BTreeMap<OffsetKey, Lsn>,
+    /// The topic, which all connectors share, and the latest record of each key.
+    topic: String,
+    pending: BTreeMap<String, ConfigRecord>,
     next_write: Option<Instant>,
     has_failed: bool,
 }
 
 impl Offsets {
-    pub(super) fn add(&mut self, key: OffsetKey, confirmed: Lsn) {
-        self.pending.insert(key, confirmed);
+    pub(super) fn add(&mut self, key: &OffsetKey, confirmed: Lsn) {
+        self.topic.clone_from(&key.topic);
+        self.pending
+            .insert(key.key.clone(), key.to_record(confirmed));
     }
 
     /// Makes the next write due, so that it does not replace a later offset from another replica.
@@ -60,22 +82,13 @@ impl Offsets {
     }
 
     pub(super) async fn write(&mut self, client: &dyn ConfigTopic) {
-        // All connectors have the worker's topic.
-        let Some(OffsetKey(topic, _)) = self.pending.keys().next() else {
+        if self.pending.is_empty() {
             return;
-        };
-        let records = self
-            .pending
-            .iter()
-            .map(|(OffsetKey(_, key), lsn)| ConfigRecord {
-                key: key.clone(),
-                value: Some(
-                    DebeziumOffset::encode_confirmed(*lsn)
-                        .to_string()
-                        .into_bytes(),
-                ),
-            });
-        let result = client.store_offsets(topic, records.collect()).await;
+        }
+
+        let topic = &self.topic;
+        let records = self.pending.values().cloned().collect();
+        let result = client.store_offsets(topic, records).await;
         if let Some(error) = result.as_ref().err().filter(|_| !self.has_failed) {
             tracing::warn!(
                 "Cannot store Debezium's offsets in topic {topic}: {error}. Delivery is not affected, \

@@ -16,6 +16,7 @@ use crate::driver::takeover::{
 use crate::model::list_names;
 use crate::relay::OffsetLookup;
 use crate::relay::changes::ChangeAdoption;
+use crate::relay::is_own_offset;
 use crate::relay::recovery_command::command;
 use crate::source::changes::LogOrder;
 use crate::source::mysql::binlog::foreign_readers::find_foreign_readers;
@@ -82,16 +83,14 @@ fn is_inside_transaction(offset: &Value) -> bool {
         .any(|name| offset.get(name).and_then(Value::as_u64) > Some(0))
 }
 
-fn is_own(offset: &Value) -> bool {
-    offset.get("outboxd_version").is_some()
-}
-
 fn compare(offset: &OffsetLookup<Value>, stored: Option<&BinlogPosition>) -> Continuation {
     let Some(stored) = stored else {
         return Continuation::FirstStart;
     };
     let debezium = match offset {
-        OffsetLookup::There(offset) if !is_own(offset) => BinlogPosition::from_offset(offset),
+        OffsetLookup::There(offset) if !is_own_offset(offset) => {
+            BinlogPosition::from_offset(offset)
+        }
         _ => None,
     };
     // Debezium does not record the server, so only the places can be compared.
@@ -129,7 +128,11 @@ fn format_summary(
     continuation: Continuation,
 ) -> String {
     let offset = describe_offset(config, &adoption.offset, |offset| {
-        let writer = if is_own(offset) { ", from outboxd" } else { "" };
+        let writer = if is_own_offset(offset) {
+            ", from outboxd"
+        } else {
+            ""
+        };
         BinlogPosition::from_offset(offset).map_or("invalid".into(), |it| format!("{it}{writer}"))
     });
     let position = match (&adoption.stored, &config.capture.position_table) {

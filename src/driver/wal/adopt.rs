@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use crate::clock;
 use crate::config::{OffsetStore, PostgresSettings};
 use crate::driver::CommandError;
 use crate::driver::interface::{SourceDriver, check_guarantee};
@@ -14,7 +15,7 @@ use crate::model::{Lsn, quantity};
 use crate::relay::findings::{GuaranteeReport, Outlook};
 use crate::relay::recovery_command::command;
 use crate::relay::wal::Adoption;
-use crate::relay::{DebeziumOffset, Handover, Rollback};
+use crate::relay::{Handover, Rollback, return_offset};
 use crate::source::postgres::SlotHolder;
 
 pub(super) async fn adopt(
@@ -73,7 +74,7 @@ fn format_summary(
 ) -> String {
     let (source, adoption) = (&config.source, &handover.adoption);
     let offset = describe_offset(config, &adoption.offset, |offset| {
-        match handover.is_own_position {
+        match handover.is_own_offset {
             true => format!("{}, written by outboxd", offset.processed),
             false => offset.processed.to_string(),
         }
@@ -146,7 +147,7 @@ fn format_steps(config: &PostgresSettings, confirmed: Option<Lsn>, plan: &Rollba
     let name = &config.name;
     let rollback = match (&config.offsets, confirmed) {
         (OffsetStore::Topic(_), Some(confirmed)) => {
-            let offset = DebeziumOffset::encode_confirmed(confirmed);
+            let offset = return_offset(confirmed, clock::wall_time().into());
             let step = match plan.offset {
                 Some(_) => "Set Debezium's offset to outboxd's last committed position. A worker without \
                             exactly-once support\n     would read an aborted position, and skip events."

@@ -86,6 +86,7 @@ impl ChangeTraces {
         let wanted = RecordQuery {
             store_keys: (!has_table).then(|| name_keys.clone()),
             offset_keys: offset_keys.clone(),
+            is_trace_of_slot: &|_| false,
             select: &select,
         };
         let topics = TopicSearch::run(settings, &wanted).await;

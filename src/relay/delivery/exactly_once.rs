@@ -405,8 +405,8 @@ fn refusal(reason: String) -> Failure {
     SinkError::Refused(failure).into()
 }
 
-/// Returns whether outboxd has written this position, as opposed to Debezium.
-pub(crate) fn is_own_position(value: &[u8]) -> bool {
+/// Returns whether this offset is a position of exactly-once delivery.
+pub(crate) fn is_exactly_once_position(value: &[u8]) -> bool {
     let value = serde_json::from_slice::<serde_json::Value>(value);
     value.is_ok_and(|value| value.get(FORMAT_FIELD).is_some())
 }

@@ -4,7 +4,7 @@ use super::check_namesakes;
 use crate::config::{PostgresSettings, Settings};
 use crate::model::advice;
 use crate::model::finding::{Finding, Severity};
-use crate::relay::delivery::exactly_once::{Guarantee, is_own_position};
+use crate::relay::delivery::exactly_once::{Guarantee, is_exactly_once_position};
 use crate::relay::gaps::wal::WalStore;
 use crate::sink::{TransactionEvidence, TransactionOptions};
 use crate::source::postgres::Database;
@@ -41,7 +41,7 @@ pub(crate) async fn check_exactly_once(
         };
     };
     let options = guarantee.options.clone();
-    let check = broker.check_transactions(&options, &guarantee.topic, is_own_position);
+    let check = broker.check_transactions(&options, &guarantee.topic, is_exactly_once_position);
     let mut evidence = check.await;
     if let reader @ Some(_) = evidence.position_reader.take() {
         evidence

@@ -7,7 +7,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::config::{OffsetStore, Settings};
-use crate::relay::delivery::exactly_once::{Guarantee, is_own_position};
+use crate::relay::delivery::exactly_once::{Guarantee, is_exactly_once_position};
 use crate::relay::offsets::{self, StoredOffsets};
 use crate::sink::{OffsetTopic, PositionTopic, TransactionSetupError};
 
@@ -18,7 +18,7 @@ const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(crate) struct TopicSearch {
     pub(crate) found: Vec<OwnRecords>,
-    pub(crate) offsets: Vec<ForeignOffset>,
+    pub(crate) offsets: Vec<SharedOffset>,
     pub(crate) unread: Vec<UnreadTopic>,
 }
 
@@ -28,11 +28,13 @@ pub(crate) struct OwnRecords {
     records: Vec<Arc<dyn OffsetTopic>>,
 }
 
-/// A record under the connector's key that is not only outboxd's.
-pub(crate) struct ForeignOffset {
+/// A record under the key that the connector shares with Debezium, which is not simply deleted.
+pub(crate) struct SharedOffset {
     pub(crate) topic: String,
     /// Whether the topic still shows that Debezium has written under this key.
     pub(crate) is_debeziums: bool,
+    /// The record, if it is the connector's own trace of a slot, which must stay as long as that slot.
+    pub(crate) trace_of_slot: Option<OwnRecords>,
 }
 
 pub(crate) struct UnreadTopic {
@@ -48,11 +50,28 @@ pub(in crate::relay) struct RecordQuery<'w> {
     pub(in crate::relay) store_keys: Option<Vec<Value>>,
     /// The keys that Debezium would use too.
     pub(in crate::relay) offset_keys: Vec<Vec<u8>>,
+    /// Returns whether such an offset is the connector's own trace of a slot.
+    pub(in crate::relay) is_trace_of_slot: &'w dyn Fn(&[u8]) -> bool,
     /// Returns the connector's keys among a topic's latest values, in the order of their deletion.
     pub(in crate::relay) select: &'w dyn Fn(&StoredOffsets) -> Vec<Vec<u8>>,
 }
 
 impl OwnRecords {
+    /// Returns `None` if there are no keys.
+    fn open(settings: &Settings, topic: &str, keys: Vec<Vec<u8>>) -> Option<Self> {
+        let open = |key| {
+            let name = topic.to_owned();
+            let client = settings.offsets_client(topic);
+            client.offset_topic(PositionTopic { name, key })
+        };
+        let records = Vec::from_iter(keys.into_iter().filter_map(open));
+
+        (!records.is_empty()).then(|| Self {
+            topic: topic.to_owned(),
+            records,
+        })
+    }
+
     pub(crate) async fn delete(self) -> Result<(), TransactionSetupError> {
         for record in &self.records {
             record.delete().await?;
@@ -68,6 +87,7 @@ impl TopicSearch {
         let wanted = RecordQuery {
             store_keys: None,
             offset_keys: vec![guarantee.topic.key.clone()],
+            is_trace_of_slot: &|_| false,
             select: &select,
         };
         Self::run(settings, &wanted).await
@@ -134,17 +154,16 @@ impl TopicSearch {
             }
         };
         self.offsets.extend(offset);
+        self.found.extend(OwnRecords::open(settings, topic, keys));
+    }
 
-        let open = |key| {
-            let name = topic.to_owned();
-            let client = settings.offsets_client(topic);
-            client.offset_topic(PositionTopic { name, key })
-        };
-        let records = Vec::from_iter(keys.into_iter().filter_map(open));
-        if !records.is_empty() {
-            let topic = topic.to_owned();
-            self.found.push(OwnRecords { topic, records });
-        }
+    /// Adds the offsets to the records to delete that only show a slot, which will be gone by then.
+    pub(crate) fn release_traces_of_slot(&mut self) {
+        let traces = self
+            .offsets
+            .extract_if(.., |offset| offset.trace_of_slot.is_some());
+        self.found
+            .extend(traces.filter_map(|offset| offset.trace_of_slot));
     }
 }
 
@@ -153,7 +172,7 @@ async fn read_topic(
     settings: &Settings,
     topic: &str,
     wanted: &RecordQuery<'_>,
-) -> Result<(Vec<Vec<u8>>, Option<ForeignOffset>), String> {
+) -> Result<(Vec<Vec<u8>>, Option<SharedOffset>), String> {
     let values = offsets::all_values(settings, topic).await?;
     let mut keys = (wanted.select)(&values);
 
@@ -170,10 +189,17 @@ async fn read_topic(
         keys.retain(|key| !present.contains(&key));
     }
 
-    let stays = present.iter().any(|key| !keys.contains(*key));
-    let offset = stays.then(|| ForeignOffset {
+    let staying = Vec::from_iter(present.into_iter().filter(|key| !keys.contains(key)));
+    let is_trace = |key: &&&Vec<u8>| {
+        let mut value = values.get(**key).into_iter();
+        value.any(|value| (wanted.is_trace_of_slot)(value))
+    };
+    let traces = Vec::from_iter(staying.iter().filter(is_trace).map(|key| key.to_vec()));
+
+    let offset = (!staying.is_empty()).then(|| SharedOffset {
         topic: topic.to_owned(),
         is_debeziums,
+        trace_of_slot: OwnRecords::open(settings, topic, traces),
     });
     Ok((keys, offset))
 }
@@ -185,5 +211,5 @@ pub(in crate::relay) fn own_position(
 ) -> Option<Vec<u8>> {
     let key = &guarantee.topic.key;
     let value = values.get(key)?;
-    (is_own_position(value) && !guarantee.writer.is_foreign(value)).then(|| key.clone())
+    (is_exactly_once_position(value) && !guarantee.writer.is_foreign(value)).then(|| key.clone())
 }

@@ -36,8 +36,8 @@ pub(crate) struct Adoption {
 /// An [`Adoption`], with what exactly-once delivery changes about the switch in each direction.
 pub(crate) struct Handover {
     pub(crate) adoption: Adoption,
-    /// Whether outboxd has written the offset, as its position for exactly-once delivery.
-    pub(crate) is_own_position: bool,
+    /// Whether outboxd has written the offset.
+    pub(crate) is_own_offset: bool,
     /// Whether the slot is past the offset.
     pub(crate) is_confirmed: bool,
     /// Like [`Adoption::repeats`], if outboxd resumes from the offset instead of the slot.
@@ -97,7 +97,7 @@ impl Handover {
                 obstacles,
                 repeats: None,
             },
-            is_own_position: false,
+            is_own_offset: false,
             is_confirmed: false,
             exactly_once_repeats: None,
             rollback: Rollback::default(),
@@ -123,12 +123,13 @@ impl Handover {
         config: &PostgresSettings,
         stored: &StoredOffset,
     ) -> Result<(), Failure> {
-        self.is_own_position = stored.last_row.is_some();
+        self.is_own_offset = stored.is_own;
+        let is_exactly_once = stored.last_row.is_some();
         let Some(confirmed) = self.adoption.confirmed() else {
             return Ok(());
         };
         self.is_confirmed = stored.is_behind(confirmed);
-        if self.is_confirmed && self.is_own_position {
+        if self.is_confirmed && is_exactly_once {
             self.rollback.repeats = Some(0);
         }
         if !self.adoption.obstacles.is_empty() {
@@ -141,7 +142,7 @@ impl Handover {
         .await?;
         self.adoption.repeats = Some(overlap.delivered);
         self.exactly_once_repeats = Some(overlap.exactly_once_repeats());
-        if self.is_own_position && !self.is_confirmed {
+        if is_exactly_once && !self.is_confirmed {
             // Debezium resumes only from a row that the server sends again.
             self.rollback = Rollback {
                 offset: (overlap.through_offset > 0).then(|| stored.debezium_fields.clone()),

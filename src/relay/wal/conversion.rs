@@ -12,7 +12,7 @@ use super::former_publication::{observe, predates_slot};
 use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, FindingSubject, Severity};
 use crate::model::{Cause, SlotName, advice, scale_interval};
-use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
+use crate::relay::offsets::{OffsetLookup, find_debezium_offset};
 use crate::source::postgres::{
     Database, Decoding, FirstStartFacts, SlotSession, SlotTrial, SnapshotMode, SourceError,
     SourceOptions, StreamFacts,
@@ -107,7 +107,7 @@ impl Convertibility {
             return Self::Ready;
         }
 
-        let reason = match offsets::find(config, |_| true, DebeziumOffset::parse).await {
+        let reason = match find_debezium_offset(config, None).await {
             OffsetLookup::There(offset) if offset.in_snapshot => return Self::InSnapshot,
             OffsetLookup::There(_) => return Self::Ready,
             OffsetLookup::None => {

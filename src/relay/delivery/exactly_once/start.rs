@@ -12,7 +12,8 @@ use foldhash::HashSet;
 use super::limit::SizeLimit;
 use super::transactions::Transactions;
 use super::{
-    ExactlyOnce, NoJournal, WriterIdentity, is_own_position, namesake_warning, refusal, restart,
+    ExactlyOnce, NoJournal, WriterIdentity, is_exactly_once_position, namesake_warning, refusal,
+    restart,
 };
 use crate::config::{PollConfig, PostgresSettings, Settings, SourceSettings};
 use crate::relay::delivery::connection::SinkConnection;
@@ -234,7 +235,10 @@ impl Guarantee {
 }
 
 fn has_own_position(stored: &StoredValue) -> bool {
-    stored.value.as_deref().is_some_and(is_own_position)
+    stored
+        .value
+        .as_deref()
+        .is_some_and(is_exactly_once_position)
 }
 
 fn is_transient(error: &TransactionSetupError) -> bool {

@@ -6,8 +6,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{FORMAT, is_own_position, parse_own_position};
+use super::{FORMAT, is_exactly_once_position, parse_own_position};
 use crate::relay::error::Failure;
+use crate::relay::offsets::is_own_text;
 
 /// The fields that Debezium reads (`PostgresOffsetContext`). They name a WAL record, all of whose
 /// rows Debezium skips when it resumes.
@@ -96,7 +97,8 @@ pub(super) fn serialize(debezium: DebeziumFields, own: OwnFields) -> Option<Vec<
     serde_json::to_vec(&position).ok()
 }
 
-/// Parses a position. Returns `None` for an offset of Debezium's that names no streamed row.
+/// Parses a position. Returns `None` for a worker's offset, and for one of Debezium's that names no
+/// streamed row.
 ///
 /// # Errors
 /// Fails if the position is outboxd's, but its format is unknown.
@@ -105,9 +107,13 @@ pub(super) fn parse(value: &[u8]) -> Result<Option<CommittedPosition>, Failure> 
     struct SnapshotFields {
         snapshot: Option<serde::de::IgnoredAny>,
     }
-    if is_own_position(value) {
+    if is_exactly_once_position(value) {
         return Ok(Some(CommittedPosition::Own(parse_own_position(value)?)));
     }
+    if is_own_text(value) {
+        return Ok(None);
+    }
+
     let snapshot = serde_json::from_slice::<SnapshotFields>(value);
     let is_streamed = snapshot.is_ok_and(|fields| fields.snapshot.is_none());
     let fields = serde_json::from_slice(value).ok().filter(|_| is_streamed);

@@ -130,8 +130,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         }
 
         self.sender.status.progress().on_scan_complete();
-        let end = self.snapshot.map_or(Checkpoint::None, Checkpoint::Wal);
-        self.sender.delivery.commit(end)
+        self.sender.delivery.commit(Checkpoint::None)
     }
 
     fn has_capacity(&self, row: &ScannedRow, max_bytes: usize) -> bool {

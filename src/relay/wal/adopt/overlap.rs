@@ -9,14 +9,15 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::model::Lsn;
-use crate::relay::offsets::DebeziumOffset;
+use crate::relay::offsets::{DebeziumOffset, is_own};
 
 /// An offset that Debezium or outboxd has stored.
 pub(super) struct StoredOffset {
     pub(super) offset: DebeziumOffset,
     /// The offset without outboxd's fields.
     pub(super) debezium_fields: Value,
-    /// The last committed row, if outboxd has written the offset.
+    pub(super) is_own: bool,
+    /// The last committed row, if the offset is a position of exactly-once delivery.
     pub(super) last_row: Option<LastRow>,
 }
 
@@ -43,6 +44,7 @@ impl StoredOffset {
         Some(Self {
             offset: DebeziumOffset::parse(value)?,
             debezium_fields: fields.into(),
+            is_own: is_own(value),
             last_row: LastRow::deserialize(value).ok(),
         })
     }

@@ -10,7 +10,6 @@ use super::statistics::{STATISTICS_DELAY, find_delay};
 use crate::config::PostgresSettings;
 use crate::model::{ErrorChain, Lsn, RelationId, Xid, scale_interval};
 use crate::relay::audit::{Assumptions, AuditLimits, MissingEvent, exclude_skipped, id_column};
-use crate::relay::delivery::exactly_once::is_own_position;
 use crate::relay::error::Failure;
 use crate::relay::event::ids::IdHash;
 use crate::relay::gaps::ledger::{BackfillState, Gap, GapScope, Skipped};
@@ -382,16 +381,8 @@ pub(super) async fn find_debezium_offset(
     limits: Option<AuditLimits>,
 ) -> Option<DebeziumOffset> {
     let limits = limits.map(|limits| limits.topics);
-    // outboxd's own position also passes the events that nobody delivered.
-    let offset = offsets::find_except(
-        config,
-        limits,
-        is_own_position,
-        |_| true,
-        DebeziumOffset::parse,
-    )
-    .await;
-    match offset {
+    // outboxd's own offset also passes the events that nobody delivered.
+    match offsets::find_debezium_offset(config, limits).await {
         OffsetLookup::There(offset) => Some(offset),
         OffsetLookup::None | OffsetLookup::Unknown(_) => None,
     }

@@ -3,7 +3,7 @@
 use super::{Place, State, WalStore};
 use crate::model::{ConnectorIdentity, SlotName};
 use crate::relay::delivery::exactly_once::Guarantee;
-use crate::relay::offsets::StoredOffsets;
+use crate::relay::offsets::{StoredOffsets, find_own_position};
 use crate::relay::state::removal::{RecordQuery, TopicSearch, own_position};
 use crate::source::postgres::{SlotFacts, SlotSession, SourceError};
 
@@ -64,9 +64,16 @@ impl WalStore {
             }
             keys
         };
+        // Only its tag shows the database of an exactly-once position.
+        let is_trace_of_slot = |offset: &[u8]| {
+            let mut guarantee = guarantee.iter();
+            find_own_position(offset, &config.source).is_some()
+                && !guarantee.any(|guarantee| guarantee.writer.is_foreign(offset))
+        };
         let wanted = RecordQuery {
             store_keys: matches!(place, Place::Topic(_)).then(|| vec![topic.state_key()]),
             offset_keys: vec![config.offset_key("server").into_bytes()],
+            is_trace_of_slot: &is_trace_of_slot,
             select: &select,
         };
         Ok(TopicSearch::run(config, &wanted).await)
