@@ -105,6 +105,9 @@ pub(crate) enum Failure {
     /// The broker client's delivery reports are inconsistent.
     #[error(transparent)]
     Reports(#[from] AckError),
+    /// Another client has got the slot first, after the preflight had found it free.
+    #[error("another client has just begun to read the replication slot")]
+    SlotTaken,
     /// The stream ended unexpectedly.
     #[error("PostgreSQL closed the replication stream")]
     StreamEnded,
@@ -246,6 +249,7 @@ impl Failure {
                 | Self::Unusable(_)
                 | Self::Unfit(_)
                 | Self::Unreadable { .. }
+                | Self::SlotTaken
                 | Self::StreamEnded
                 | Self::Silent { .. }
                 | Self::ServerGoing
@@ -273,6 +277,7 @@ impl Failure {
             // The in-memory state can no longer be trusted.
             Self::Stream(_) | Self::Reports(_) => ErrorClass::Rewind,
             Self::NotYet(_)
+            | Self::SlotTaken
             | Self::StreamEnded
             | Self::Silent { .. }
             | Self::ServerGoing

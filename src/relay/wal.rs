@@ -20,7 +20,6 @@
 //! - `recovery_slot` holds a new position if the slot is lost, and `failover` protects copied slots.
 //! - `former_slots` and `former_publication` handle a changed `slot.name` or `publication.name`.
 //! - `unread_slot` recognises a slot that another tool has created for the connector.
-//! - `final_position` restores a slot that a restart of the server has moved back.
 //! - `resumption` starts exactly-once delivery.
 //!
 //! During and after a stream:
@@ -49,7 +48,6 @@ mod cursor;
 mod disconnect;
 mod events;
 mod failover;
-mod final_position;
 pub(crate) mod findings;
 mod first_start;
 mod former_publication;

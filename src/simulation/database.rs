@@ -87,7 +87,12 @@ pub(super) trait Database {
         Vec::new()
     }
 
-    /// Closes them, and returns whether that worked.
+    /// Returns the number of stored gaps that page even if no audit can decide them.
+    fn definite_gaps(&self) -> usize {
+        0
+    }
+
+    /// Closes the ended gaps, and returns whether that worked.
     async fn close_gaps(&self, _launch: Launch<'_>) -> bool {
         false
     }

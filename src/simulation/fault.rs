@@ -84,6 +84,8 @@ faults! {
     LostSlot: Incident,
     /// A standby is promoted that lacks the end of the WAL.
     Failover: Incident,
+    /// The database returns to a copy of its files, on the same timeline. Kafka keeps its state.
+    Restore: Incident,
     LostKafkaPosition: Incident,
     StaleKafkaPosition: Incident,
     /// Another session rewrites a pending row, with or without changing its event.

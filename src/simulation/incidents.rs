@@ -59,7 +59,7 @@ impl Scenario {
             Fault::LostPosition => return self.drop_unread_events().await,
             Fault::NewTableList | Fault::NewSlotName => return self.redeploy(fault).await,
             Fault::LostSlot if self.is_redeploying.get() => return,
-            Fault::Failover => return self.fail_over().await,
+            Fault::Failover | Fault::Restore => return self.replace_server(fault).await,
             _ => return self.database.inject(fault),
         }
         sleep(duration).await;
@@ -146,9 +146,9 @@ impl Scenario {
         }
     }
 
-    /// Promotes a standby, to which the application writes before the replicas are back.
-    async fn fail_over(&self) {
-        self.database.inject(Fault::Failover);
+    /// Promotes a standby or restores a copy, to which the application writes before the replicas are back.
+    async fn replace_server(&self, fault: Fault) {
+        self.database.inject(fault);
         for _ in 0..fastrand::usize(..8) {
             let events = vec![event("promoted"); fastrand::usize(1..=3)];
             self.write(&events, Duration::ZERO).await;

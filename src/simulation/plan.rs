@@ -124,7 +124,9 @@ fn can_occur(fault: Fault, options: Options) -> bool {
         Fault::StoreOutage => options.has_offsets_topic,
         Fault::NewOwner => options.has_second_store(),
         Fault::MissingBinding => options.sink == Sink::Queued && options.has_exchanges,
-        Fault::Failover | Fault::NewSlotName | Fault::LostSlot => options.source == Source::Wal,
+        Fault::Failover | Fault::Restore | Fault::NewSlotName | Fault::LostSlot => {
+            options.source == Source::Wal
+        }
         Fault::NewTableList => options.source == Source::Wal || options.tables > 1,
         // Without dead letters, only the deletion of a poison row lets a snapshot complete.
         Fault::OversizedEvent | Fault::UnroutableEvent => {

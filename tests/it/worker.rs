@@ -3,6 +3,7 @@
 mod client;
 mod connections;
 mod guards;
+mod own_offsets;
 mod recorded;
 mod replicas;
 mod sharing;

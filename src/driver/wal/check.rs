@@ -176,7 +176,9 @@ async fn check_expected_gaps(
 ) -> Result<Vec<Finding>, Failure> {
     let config = store.config();
     let forecast = GapForecast::of_wal(database, store, stream).await?;
-    let mut findings = Vec::from_iter(forecast.expected.iter().map(ExpectedGap::finding));
+    // A bypass that continues has a finding of its own, with the fix.
+    let ended = forecast.expected.iter().filter(|gap| !gap.is_ongoing());
+    let mut findings = Vec::from_iter(ended.map(ExpectedGap::finding));
 
     if !forecast.has_position && database.is_slot_younger(&config.source, stream).await? {
         findings.extend(wal::findings::younger_slot_warning(stream, config));

@@ -15,7 +15,9 @@ use crate::driver::command::CommandError;
 use crate::driver::postgres::teardown::{Sessions, keep_role};
 use crate::driver::teardown::{Inventory, TeardownRequest};
 use crate::model::SlotName;
-use crate::relay::{GapForecast, GapList, WalState, WalStore, find_slot_owner};
+use crate::relay::{
+    ExpectedGap, Failure, GapForecast, GapList, WalState, WalStore, find_slot_owner,
+};
 use crate::source::postgres::{Pending, SlotFacts, SourceError};
 
 pub(super) async fn take_inventory(
@@ -76,7 +78,7 @@ impl WalSurvey<'_> {
                 retired.push(former);
             }
         }
-        let topics = Box::pin(self.store.find_records(database, &retired)).await?;
+        let mut topics = Box::pin(self.store.find_records(database, &retired)).await?;
         let has_debezium = topics.offsets.iter().any(|offset| offset.is_debeziums);
 
         // The state is the proof of whose the slot is, so it must stay until that can be decided.
@@ -90,12 +92,17 @@ impl WalSurvey<'_> {
                 drop_slot_sql(name)
             ));
         }
+        let mut keeps_slot = false;
         for (slot, facts) in &slots {
             let doubt =
                 doubt_about_slot(owner.is_some(), state.has_later_reader(facts), has_debezium);
             // The names of the other slots have a hash that only outboxd computes.
             let doubt = doubt.filter(|_| slot == name);
+            keeps_slot |= doubt.is_some();
             add_slot(&sessions, slot, facts, doubt, &mut self.inventory);
+        }
+        if !keeps_slot {
+            topics.release_traces_of_slot();
         }
         self.inventory.add_topics(topics);
 
@@ -145,7 +152,7 @@ impl WalSurvey<'_> {
     }
 
     /// Adds the events in the slot, and the gaps that the next start would open.
-    async fn add_backlog(&mut self, state: &WalState) -> Result<(), SourceError> {
+    async fn add_backlog(&mut self, state: &WalState) -> Result<(), Failure> {
         let source = &self.config.source;
         let database = &self.sessions.first;
         let mut stream = database.stream_facts(source).await?;
@@ -160,7 +167,10 @@ impl WalSurvey<'_> {
 
         if state.is_known() {
             let forecast = Box::pin(GapForecast::of_wal(database, &self.store, &stream)).await?;
-            if forecast.expected.iter().any(|gap| !gap.is_routine()) {
+            if forecast.expected.iter().any(ExpectedGap::is_ongoing) {
+                let sign = "an outbox's events bypass the slot; see `outboxd status FILE`";
+                self.inventory.add_loss(sign.to_owned());
+            } else if forecast.expected.iter().any(|gap| !gap.is_routine()) {
                 let sign = "the next start would open a gap; see `outboxd status FILE`";
                 self.inventory.add_loss(sign.to_owned());
             }

@@ -25,6 +25,7 @@ impl Failure {
             Self::Silent { .. } | Self::ServerGoing | Self::StreamEnded => {
                 Cause::DatabaseUnavailable
             }
+            Self::SlotTaken => Cause::SourceInUse,
             Self::Reports(_) => Cause::ProducerFailed,
             Self::Runtime(error) if open_files::is_exhaustion(error) => Cause::OpenFilesExhausted,
             Self::NotYet(_)

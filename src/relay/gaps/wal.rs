@@ -9,6 +9,7 @@
 //! - `stored` is the stored form of the ledger and the last `mark`, and `stores` reads and writes it.
 //! - `topic_sync` does so in the background, if the store is the offsets topic.
 //! - `first_start` covers the time before the slot exists, and `lost_slot` that after its loss.
+//! - `own_offset` notices a slot that was lost together with its state.
 //! - `forecast` lets a command see the gaps that the next start would open.
 //! - `streamed` remembers the latest events.
 
@@ -20,6 +21,7 @@ mod judgement;
 mod lost_slot;
 mod mark;
 mod open_gaps;
+mod own_offset;
 mod resolution;
 mod stored;
 mod stores;
@@ -40,7 +42,7 @@ pub(in crate::relay) use first_start::FirstStartNote;
 pub(in crate::relay) use stored::KnownCluster;
 pub(in crate::relay) use stored::Stored;
 pub(crate) use stores::{Place, State, WalStore};
-pub(in crate::relay) use tracker::{Exclusion, Occasion};
+pub(in crate::relay) use tracker::Exclusion;
 
 use crate::config::PostgresSettings;
 use crate::model::{Begin, Cause, Lsn, Xid, short_digest};
@@ -48,7 +50,7 @@ use crate::ops::ConnectorStatus;
 use crate::relay::event::ids::IdHash;
 use crate::relay::gaps::ledger::{Skipped, routing_hash, selection_hash};
 use crate::source::postgres::{SlotServer, SlotSession, SnapshotMode, SourceError, SourceOptions};
-use tracker::{Tracker, TrackerSettings};
+use tracker::{Occasion, Tracker, TrackerSettings};
 
 /// A shared handle to a connector's gap detection.
 #[derive(Clone)]
@@ -232,7 +234,12 @@ impl Gaps {
 
     /// Records that the events from this position onwards were not acknowledged.
     pub(in crate::relay) fn on_abandoned(&self, confirmed: Lsn) {
-        self.tracker().streamed.truncate(confirmed);
+        let mut tracker = self.tracker();
+        // A connection that has confirmed nothing yet knows less than the slot.
+        let known = tracker
+            .anchor()
+            .map_or(confirmed, |record| record.confirmed);
+        tracker.streamed.truncate(confirmed.max(known));
     }
 
     /// Records the id of the event that stopped the stream.

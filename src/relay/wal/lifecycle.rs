@@ -62,8 +62,6 @@ pub(in crate::relay) struct WalRelay<'c> {
     has_streamed: bool,
     /// Whether an attempt since the last stream has waited while another instance read the slot.
     has_stood_by: bool,
-    /// Whether the slot has been read since the last reset, which must then record its position.
-    has_streamed_since_reset: bool,
     /// The PID of the last stream's server process.
     last_backend_pid: Option<i32>,
     /// The commit position of the event that stopped the connector.
@@ -103,7 +101,6 @@ impl<'c> WalRelay<'c> {
             consecutive_timeouts: 0,
             has_streamed: false,
             has_stood_by: false,
-            has_streamed_since_reset: false,
             last_backend_pid: None,
             stopped_at: None,
             publication_start: PublicationStartCache::default(),
@@ -124,10 +121,6 @@ impl<'c> WalRelay<'c> {
         if !error.preserves_producer() {
             self.gaps.on_abandoned(confirmed);
             self.producer.discard(error).await;
-            if error.class() == ErrorClass::Poison {
-                // Otherwise `outboxd skip` would take this process for one that was killed.
-                self.save_slot_position().await;
-            }
             return;
         }
 
@@ -202,6 +195,12 @@ impl<'c> Relay<'c> for WalRelay<'c> {
         }
 
         self.keep_or_close_producer(error).await;
+
+        // The slot now waits for a person, who may advance it. That must not look like a kill.
+        let is_blocked = matches!(error.class(), ErrorClass::Poison | ErrorClass::Fatal);
+        if is_blocked && !error.is_auth_failure() {
+            self.gaps.save_final_position().await;
+        }
     }
 
     async fn reset(&mut self) {
@@ -218,9 +217,7 @@ impl<'c> Relay<'c> for WalRelay<'c> {
         }
 
         // Another instance may be the next to read the slot.
-        if std::mem::take(&mut self.has_streamed_since_reset) {
-            self.save_slot_position().await;
-        }
+        self.gaps.save_final_position().await;
         self.status.set_starting();
     }
 

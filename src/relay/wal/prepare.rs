@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::conversion::check_external_slot;
-use super::final_position::restore_position;
 use super::findings;
 use super::findings::conversion::{check_unfinished_conversion, unconverted_slot};
 use super::findings::{AwaitedTable, SchemaGuard, SlotUse, WarningLog};
@@ -20,7 +19,7 @@ use crate::model::finding::Finding;
 use crate::model::{Cause, Lsn, Problem};
 use crate::ops;
 use crate::relay::error::{Failure, PreflightError};
-use crate::relay::gaps::wal::{Gaps, Occasion};
+use crate::relay::gaps::wal::Gaps;
 use crate::source::postgres::{
     Facts, FirstStartFacts, OutboxFacts, PublicationFacts, Server, SlotFacts, SlotOwner,
     SlotSession, SourceError, StreamFacts,
@@ -98,7 +97,7 @@ impl WalPreflight<'_, '_> {
 
         let mut has_waited_for_slot = false;
         let mut is_takeover = false;
-        let mut inspection = loop {
+        let inspection = loop {
             let Some(inspection) = self.inspect(&*database, has_waited_for_slot).await? else {
                 continue;
             };
@@ -134,14 +133,6 @@ impl WalPreflight<'_, '_> {
                 break inspection;
             }
         };
-
-        restore_position(
-            &*database,
-            gaps.servers(),
-            options,
-            &mut inspection.facts.stream,
-        )
-        .await?;
 
         let server = database.server().clone();
         let stream = &inspection.facts.stream;
@@ -262,7 +253,8 @@ impl WalPreflight<'_, '_> {
         let awaited = AwaitedTable::find(&facts, &first_start, config);
         gaps.set_facts(stream, findings::exclusions(stream, config));
         self.first_start.on_inspected(stream, awaited.is_some());
-        gaps.check(database, Occasion::Check).await?;
+        gaps.check(database).await?;
+        gaps.store_interruption(database).await;
 
         let recovery = SlotRecovery {
             database,
@@ -344,10 +336,9 @@ impl WalPreflight<'_, '_> {
         &mut self,
         database: &dyn SlotSession,
         is_takeover: bool,
-    ) -> Result<(), SourceError> {
-        let start = Occasion::Start { is_takeover };
-        self.gaps.check(database, start).await?;
-        self.first_start.finish(database).await
+    ) -> Result<(), Failure> {
+        self.gaps.start(database, is_takeover).await?;
+        Ok(self.first_start.finish(database).await?)
     }
 }
 

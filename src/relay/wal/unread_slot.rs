@@ -27,18 +27,7 @@ pub(crate) async fn is_slot_unread(
         return Ok(false);
     }
 
-    let now = database.observe(source, &[]).await?;
-    let Some(slot) = &now.slot else {
-        return Ok(false);
-    };
-
-    // A crash or a failover resets the statistics. Only an owner is then sure to have left a trace.
-    let may_have_lost_reads = slot.is_synced || now.recovery_end >= Some(slot.confirmed);
-    let would_be_recorded = stream
-        .publication
-        .as_ref()
-        .is_none_or(|publication| publication.may_alter);
-    Ok(now.reads.transactions == 0 && (would_be_recorded || !may_have_lost_reads))
+    Ok(database.observe(source, &[]).await?.is_slot_unread())
 }
 
 /// Refuses an unread slot that has changes from before `setup` created the publication. If its position

@@ -2,6 +2,7 @@
 //!
 //! - `state` is the WAL and the slot, and `catalog` has the tables and the publication.
 //! - `holding_slot` has the position until that slot exists, and `lost_slot` after its loss.
+//! - `recovery` restarts, promotes and restores the server.
 //! - `sender` streams them over a pipe, in the `pgoutput` format.
 //! - `session` runs the other statements, with the `facts` that they report, and a `reader` for rows.
 //! - `stores` has the connector's state, from which `losses` decides which events need not be delivered.
@@ -14,6 +15,7 @@ mod losses;
 mod lost_slot;
 mod pgoutput;
 mod reader;
+mod recovery;
 mod sender;
 mod session;
 mod state;
@@ -154,6 +156,10 @@ impl Database for WalDatabase {
         self.0.state.lock().ended_gaps()
     }
 
+    fn definite_gaps(&self) -> usize {
+        self.0.state.lock().definite_gaps()
+    }
+
     async fn close_gaps(&self, launch: Launch<'_>) -> bool {
         let ended = self.ended_gaps();
         self.0.state.lock().in_gaps = None;
@@ -191,6 +197,7 @@ impl Database for WalDatabase {
             Fault::NewOwner => return state.change_owner(),
             Fault::StalePosition => state.restart(),
             Fault::Failover => state.fail_over(),
+            Fault::Restore => state.restore(),
             Fault::LostSlot => {
                 if !state.lose_slot() {
                     return;
@@ -241,7 +248,7 @@ impl SlotServer for Client {
         }
         let Some((io, pid, system)) = started? else {
             link.close();
-            return Err(SourceError::NotYet("the slot is active".to_owned()));
+            return Err(self.0.state.lock().refusal_to_stream());
         };
         let stream = ReplicationStream::over(io, options, pid);
         Ok((stream, Inbound::default(), system))

@@ -158,6 +158,11 @@ impl SourceError {
         }
     }
 
+    /// Returns whether another server process has the replication slot.
+    pub(crate) fn is_slot_in_use(&self) -> bool {
+        self.sqlstate() == Some("55006")
+    }
+
     /// Wraps an error from the SQL client.
     pub(super) fn from_client(
         operation: &'static str,

@@ -12,7 +12,7 @@ use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services, post
 use crate::support::worker::{WorkerSetup, example_connector};
 use crate::support::{eventually, topic};
 
-pub(super) const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
+pub(crate) const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
 
 /// Returns the name of this slot's holding slot, by the rule that the manual gives.
 pub(crate) async fn holding_slot_of(database: &TestDatabase, slot: &str) -> String {
@@ -46,13 +46,13 @@ fn insert_sql(table: &str, key: &str) -> String {
 }
 
 /// Returns the statements that write an event whose row no snapshot can see.
-pub(super) fn insert_and_delete_sql(table: &str, key: &str) -> String {
+pub(crate) fn insert_and_delete_sql(table: &str, key: &str) -> String {
     let insert = insert_sql(table, key);
     format!("{insert} DELETE FROM {table} WHERE aggregate_id = '{key}';")
 }
 
 /// Waits for the event with this key, and returns the keys of all records.
-pub(super) async fn keys_until(database: &TestDatabase, last: &str) -> Vec<String> {
+pub(crate) async fn keys_until(database: &TestDatabase, last: &str) -> Vec<String> {
     let kafka = &database.services.kafka;
     let name = format!("{}.claim.events", database.name);
     let read_keys = || {

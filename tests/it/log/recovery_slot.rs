@@ -6,11 +6,14 @@ use super::holding_slot::{
     STRING_CONVERTER, holding_slot_of, insert_and_delete_sql, keys_until, slots,
 };
 use crate::support::database::{OUTBOX_DDL, TestDatabase, connect, execute};
-use crate::support::eventually;
+use crate::support::missing_events::open_gaps;
 use crate::support::outboxd::{CommandOutput, Outboxd, Setup, State};
 use crate::support::proxy::{Fault, Proxy};
-use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services, postgres_version};
+use crate::support::services::{
+    DedicatedKafka, DedicatedPostgres, Services, postgres_version, skip_before_postgres,
+};
 use crate::support::worker::{WorkerSetup, example_connector};
+use crate::support::{eventually, free_port};
 
 /// Returns the recovery slot's name, by the rule that the manual gives.
 async fn recovery_slot_of(database: &TestDatabase) -> String {
@@ -339,6 +342,64 @@ async fn position_is_held_after_a_failover_and_on_a_primary_that_has_moved() {
     resume(&setup).assert_exit(0, &["at the held position"]);
     let _outboxd = setup.start().await;
     assert_eq!(keys_until(&database, "second").await, ["first", "second"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn promotion_before_a_standby_has_followed_the_slot_back_opens_a_gap() {
+    // Slot synchronisation requires PostgreSQL 17.
+    if skip_before_postgres(17) {
+        return;
+    }
+    let postgres = DedicatedPostgres::start();
+    let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
+    let name = &database.name;
+    let standby = postgres.start_standby().await;
+    let on_standby = connect(standby.port(), name).await;
+    database
+        .execute("SELECT pg_create_physical_replication_slot('standby', true)")
+        .await;
+    for sql in [
+        "ALTER SYSTEM SET primary_slot_name = 'standby'",
+        "ALTER SYSTEM SET hot_standby_feedback = on",
+        "SELECT pg_reload_conf()",
+    ] {
+        execute(&on_standby, sql).await;
+    }
+
+    let mut setup = lose_slot(&database).await;
+    assert_refused(&setup, "holds every event");
+    database
+        .execute(&insert_and_delete_sql("outbox", "held"))
+        .await;
+    let create = format!(
+        "SELECT pg_create_logical_replication_slot('{name}', 'pgoutput', failover => true)"
+    );
+    database.execute(&create).await;
+    let advance = format!(
+        "SELECT pg_log_standby_snapshot(); SELECT pg_replication_slot_advance('{name}', pg_current_wal_lsn())"
+    );
+    let is_synchronised = "SELECT FROM pg_replication_slots WHERE slot_name = $1 AND NOT temporary";
+    eventually("the standby has the new slot", async || {
+        database.execute(&advance).await;
+        let sync = on_standby.batch_execute("SELECT pg_sync_replication_slots()");
+        sync.await.ok()?;
+        on_standby.query_one(is_synchronised, &[name]).await.ok()
+    })
+    .await;
+
+    // The slot goes back, but its events cannot be delivered.
+    setup.set_kafka_address(&format!("127.0.0.1:{}", free_port()));
+    let mut outboxd = setup.spawn();
+    outboxd.wait_until_reading().await;
+    outboxd.kill();
+    postgres.stop("fast");
+    execute(&on_standby, "SELECT pg_promote()").await;
+
+    setup.set_kafka_address(&database.services.kafka);
+    setup.set("database.port", &standby.port().to_string());
+    let outboxd = setup.start().await;
+    let gaps = open_gaps(&outboxd).await;
+    assert_eq!(gaps.len(), 2, "{gaps:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -37,17 +37,24 @@ async fn sharing_worker(database: &TestDatabase, partitions: i32) -> WorkerSetup
 
 /// Registers a connector with its own slot, which sends the outbox to the topic `DATABASE.NAME`.
 async fn register(worker: &Worker, database: &TestDatabase, name: &str) {
+    register_as(worker, database, name, "postgres").await;
+}
+
+/// Like [`register`], for a role whose password is its name.
+async fn register_as(worker: &Worker, database: &TestDatabase, name: &str, role: &str) {
     let topic = format!("{}.{name}", database.name);
     topic::create(&database.services.kafka, &topic, 1).await;
 
     let mut config = example_connector(database);
     let slot = format!("{}_{name}", database.name);
     for (key, value) in [
+        ("database.user", role),
+        ("database.password", role),
         ("slot.name", &slot),
         ("publication.name", &slot),
         ("transforms.outbox.route.topic.replacement", &topic),
     ] {
-        config.insert(key.to_owned(), value.as_str().into());
+        config.insert(key.to_owned(), value.into());
     }
     let (code, body) = worker.api.register(name, &config).await;
     assert_eq!(code, 201, "{body}");
@@ -96,6 +103,21 @@ async fn wait_for_balance(replicas: &[Worker], connectors: usize) -> Vec<BTreeSe
         (is_complete && parts.iter().all(is_fair)).then_some(parts)
     })
     .await
+}
+
+/// Replaces each replica in turn, once its successor is ready.
+async fn roll_out(setup: &WorkerSetup, replicas: &mut Vec<Worker>) {
+    for _ in 0..replicas.len() {
+        let successor = setup.start().await;
+        eventually("the new replica is ready", async || {
+            let path = "/health/ready?connectors=any";
+            let (code, _) = successor.api.request("GET", path, &Value::Null).await;
+            (code == 200).then_some(())
+        })
+        .await;
+        replicas.push(successor);
+        assert_eq!(replicas.remove(0).process.stop().await, 0);
+    }
 }
 
 /// Writes numbered events, and returns their IDs. `Workload` is too fast to be sent thirty times.
@@ -147,6 +169,12 @@ impl<'d> Load<'d> {
             counts.all(|(now, before)| now > *before).then_some(())
         })
         .await;
+    }
+
+    /// Stops writing, and returns the IDs of the events.
+    async fn stop(self) -> HashSet<String> {
+        self.stop.cancel();
+        self.writer.await.unwrap()
     }
 
     /// Stops writing, and asserts that no topic lacks an event or has one out of order. Returns the
@@ -250,17 +278,7 @@ async fn thirty_connectors_survive_a_rolling_update_and_a_kill() {
     }
     wait_for_balance(&replicas, CONNECTORS).await;
 
-    for _ in 0..3 {
-        let successor = setup.start().await;
-        eventually("the new replica is ready", async || {
-            let path = "/health/ready?connectors=any";
-            let (code, _) = successor.api.request("GET", path, &Value::Null).await;
-            (code == 200).then_some(())
-        })
-        .await;
-        replicas.push(successor);
-        assert_eq!(replicas.remove(0).process.stop().await, 0);
-    }
+    roll_out(&setup, &mut replicas).await;
     let parts = wait_for_balance(&replicas, CONNECTORS).await;
     let counts = Vec::from_iter(parts.iter().map(BTreeSet::len));
     assert!(counts.iter().all(|count| *count <= 15), "{counts:?}");
@@ -278,6 +296,74 @@ async fn thirty_connectors_survive_a_rolling_update_and_a_kill() {
     }
     println!(
         "{counts:?} connectors, {} events each; {duplicates} duplicates after the kill",
+        written.len()
+    );
+}
+
+/// No audit can close a gap of this outbox, so any that opens is still open at the end.
+#[tokio::test(flavor = "multi_thread")]
+async fn rollouts_and_database_restarts_open_no_gap() {
+    const ROUNDS: usize = 20;
+    let names = ["a", "b", "c", "d", "e", "f"];
+    let postgres = DedicatedPostgres::start_with(&["max_wal_senders=40"]);
+    let mut database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
+    let mut setup = sharing_worker(&database, 6).await;
+    setup.set(TIMER_SPEEDUP_VAR, "1");
+    database
+        .execute(
+            "CREATE ROLE relay LOGIN REPLICATION PASSWORD 'relay'; GRANT SELECT ON outbox TO relay;
+             CREATE FUNCTION delete_row() RETURNS trigger LANGUAGE plpgsql
+                 AS 'BEGIN DELETE FROM outbox WHERE id = NEW.id; RETURN NULL; END';
+             CREATE TRIGGER delete_row AFTER INSERT ON outbox FOR EACH ROW EXECUTE FUNCTION delete_row()",
+        )
+        .await;
+
+    // Two connectors keep their state in the comment, and the others in the topic.
+    let mut replicas = vec![setup.start().await];
+    for (name, role) in names.iter().zip(["postgres", "relay", "relay"].repeat(2)) {
+        let publish = format!(
+            "CREATE PUBLICATION {}_{name} FOR TABLE outbox",
+            database.name
+        );
+        database.execute(&publish).await;
+        register_as(&replicas[0], &database, name, role).await;
+    }
+    wait_for_balance(&replicas, names.len()).await;
+    for _ in 0..2 {
+        replicas.push(setup.start().await);
+    }
+
+    let mut written = HashSet::new();
+    for _ in 0..ROUNDS {
+        let load = Load::start(&database, &names).await;
+        load.wait_for_progress().await;
+        roll_out(&setup, &mut replicas).await;
+        load.wait_for_progress().await;
+        written.extend(load.stop().await);
+
+        postgres.stop("fast");
+        postgres.restart(&[]);
+        database.reconnect().await;
+    }
+
+    let last = database.insert_unchecked_event("CLM-1", "{}").await;
+    let mut duplicates = 0;
+    for name in names {
+        let topic = format!("{}.{name}", database.name);
+        let records = topic::read_until(&database.services.kafka, &topic, |records| {
+            records
+                .last()
+                .is_some_and(|record| record.id() == last.to_string())
+        });
+        let delivered = HashSet::from_iter(records.iter().map(Record::id));
+        assert_eq!(written.difference(&delivered).count(), 0, "{name}");
+        duplicates += records.len() - delivered.len();
+
+        let gaps = setup.run_command(&["gaps", "list", &format!("connector:{name}")]);
+        gaps.assert_exit(0, &[]);
+    }
+    println!(
+        "{} events for each connector; {duplicates} duplicates in all",
         written.len()
     );
 }

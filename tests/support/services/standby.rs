@@ -1,7 +1,7 @@
-//! Creates a physical standby of a dedicated server and fails over to it.
+//! Makes physical copies of a dedicated server: a standby to fail over to, or files to restore.
 
 use std::os::unix::fs::{MetadataExt, chown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
@@ -83,7 +83,7 @@ impl DedicatedPostgres {
             .status();
         assert!(certificates.expect("run cp").success());
         let primary = format!(
-            "primary_conninfo=host={} port={} user=postgres",
+            "primary_conninfo=host={} port={} user=postgres dbname=postgres",
             self.dir.display(),
             self.port
         );
@@ -101,6 +101,28 @@ impl DedicatedPostgres {
             sleep_poll_interval().await;
         }
         standby
+    }
+
+    /// Restarts the server, and returns a copy of its files from while it was stopped.
+    pub fn copy_files(&self) -> PathBuf {
+        let copy = self.dir.join("copy");
+        self.stop("fast");
+        let status = Command::new("cp")
+            .arg("-a")
+            .args([&self.data_dir(), &copy])
+            .status();
+        assert!(status.expect("run cp").success());
+
+        self.restart(&[]);
+        copy
+    }
+
+    /// Restarts the server from such a copy.
+    pub fn restore_files(&self, copy: &Path) {
+        self.stop("fast");
+        std::fs::remove_dir_all(self.data_dir()).expect("remove the data directory");
+        std::fs::rename(copy, self.data_dir()).expect("move the copy");
+        self.restart(&[]);
     }
 
     /// Transfers ownership of a file created by root to the server's user.

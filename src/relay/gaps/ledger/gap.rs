@@ -448,10 +448,12 @@ impl Gap {
                     self.command(config, is_stored),
                 ),
             };
-            let assessment = if self.is_quiet() && self.warning_end().is_none() {
-                "No bypass was observed, and no action is needed"
-            } else {
+            let assessment = if !self.is_quiet() || self.warning_end().is_some() {
                 "No bypass was observed"
+            } else if self.moved_to.is_some() {
+                "No bypass was observed, so unless somebody has moved the slot, no action is needed"
+            } else {
+                "No bypass was observed, and no action is needed"
             };
             return GapView {
                 id,

@@ -57,7 +57,7 @@ pub(super) async fn forecast(config: &PostgresSettings) -> Result<GapForecast, F
     if let Some(unavailable) = store.attach(&database, &mut stream).await?.wait() {
         return Err(unavailable.into());
     }
-    Ok(GapForecast::of_wal(&database, &store, &stream).await?)
+    GapForecast::of_wal(&database, &store, &stream).await
 }
 
 pub(super) async fn audit(

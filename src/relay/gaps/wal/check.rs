@@ -9,14 +9,15 @@ use super::stored::PublicationCheckpoint;
 use super::stores::Access;
 use super::{Gaps, Occasion, State, Stored, Tracker, WalStore};
 use crate::clock;
-use crate::model::{Cause, ErrorChain, Timestamp};
+use crate::model::{Cause, ErrorChain, Lsn, Timestamp};
+use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{Gap, GapKind, Skipped};
 use crate::source::postgres::{
     Observation, PublicationFingerprint, STATS_DELAY, SlotRecord, SlotSession, SourceError,
     TimelineSwitch, ignore_deferrable_error,
 };
 
-/// The timeout for storing the final position at shutdown.
+/// The timeout for storing the final position.
 const FINAL_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same for the offsets topic, which has to be read first, over new connections.
 const FINAL_TOPIC_TIMEOUT: Duration = Duration::from_secs(4);
@@ -26,28 +27,48 @@ impl Gaps {
     pub(in crate::relay) async fn check(
         &self,
         database: &dyn SlotSession,
-        occasion: Occasion,
     ) -> Result<(), SourceError> {
-        if self.retains_wal().is_none() {
-            // The outbox tables are not known yet.
+        // A start may wait for the brokers, and each check would make its observation obsolete.
+        let is_starting = self.0.start.try_lock().is_err();
+        let has_facts = self.retains_wal().is_some();
+        if is_starting || !has_facts {
             return Ok(());
         }
 
-        // A start may wait for the brokers, and each check would make its observation obsolete.
-        let _start = match occasion {
-            Occasion::Check if self.0.start.try_lock().is_err() => return Ok(()),
-            Occasion::Check => None,
-            Occasion::Start { .. } => Some(self.0.start.lock().await),
-        };
-        let (mut opened, now) = self.judge(database, occasion).await?;
-        if occasion != Occasion::Check && is_held_by_relay(&now) {
-            return Err(SourceError::NotYet(format!(
-                "another relay has just begun to read replication slot {}, which needs no action if it is \
-                 a replica of this connector",
-                self.source().slot
-            )));
-        }
+        let (opened, now) = self.judge(database, Occasion::Check).await?;
+        self.report(database, Occasion::Check, opened, &now).await
+    }
 
+    /// Like [`Self::check`], but also judges the slot, which this process is about to read. `is_takeover`
+    /// says that it has just watched another relay release the slot.
+    ///
+    /// # Errors
+    /// Fails with [`Failure::SlotTaken`] if another relay has been faster.
+    pub(in crate::relay) async fn start(
+        &self,
+        database: &dyn SlotSession,
+        is_takeover: bool,
+    ) -> Result<(), Failure> {
+        let _start = self.0.start.lock().await;
+        // This comes first, so that the state is at least as new as the offset.
+        self.recall_own_offset(database).await?;
+
+        let occasion = Occasion::Start { is_takeover };
+        let (opened, now) = self.judge(database, occasion).await?;
+        if is_held_by_relay(&now) {
+            return Err(Failure::SlotTaken);
+        }
+        Ok(self.report(database, occasion, opened, &now).await?)
+    }
+
+    /// Stores what is due after an observation, and shows the gaps that it has opened.
+    async fn report(
+        &self,
+        database: &dyn SlotSession,
+        occasion: Occasion,
+        mut opened: Vec<Gap>,
+        now: &Observation,
+    ) -> Result<(), SourceError> {
         let mut outcome = Ok(());
         let is_left_to_sync = occasion == Occasion::Check && self.store().is_topic();
         if now.publication.is_some() && !is_left_to_sync {
@@ -236,24 +257,28 @@ impl Gaps {
     ) -> Result<(), SourceError> {
         let gaps = self.tracker().ledger.unstored.clone();
         let period = self.tracker().ledger.unverified.clone();
+        let moved_back_from = self.tracker().moved_back_from.map(Lsn::offset);
         let change = |stored: &mut Stored| {
+            self.tracker().adopt_interruption(stored);
             let writer = stored.gaps.checkpoint.as_ref().map(|old| old.writer);
             // A final position is wrong once another process has started.
             if !record.is_last || writer.is_none_or(|writer| writer == checkpoint.writer) {
                 stored.gaps.checkpoint = Some(checkpoint.clone());
                 stored.record = Some(record.clone());
+                let start = stored.gaps.moved_back_from.max(moved_back_from);
+                stored.gaps.moved_back_from = start.filter(|lsn| record.confirmed.offset() < *lsn);
             }
             stored.is_marked |= self.0.needs_marker.load(Ordering::Relaxed);
             gaps.iter().for_each(|gap| stored.gaps.put(gap));
             period.iter().for_each(|period| stored.gaps.include(period));
         };
 
-        let stored = if checkpoint.final_position.is_some() {
+        let stored = if record.is_last {
             self.store().amend(database, change).await?
         } else {
             self.store().update(database, change).await?
         };
-        self.tracker_for_change().ledger.on_saved(stored, &gaps);
+        self.tracker_for_change().on_saved(stored, &gaps);
         let is_saved = |own: &mut Gap| Some(&*own) == period.as_ref();
         self.tracker().ledger.unverified.take_if(is_saved);
         self.publish();
@@ -277,8 +302,12 @@ impl Gaps {
         Ok(())
     }
 
-    /// Stores the position at which this process leaves the slot.
+    /// Stores the position at which this process has left the slot, if it was the last to hold it.
     pub(in crate::relay) async fn save_final_position(&self) {
+        if self.tracker().unstored_final_record().is_none() {
+            return;
+        }
+
         let write = async {
             let database = self.connect().await?;
             let now = self.observe(&*database).await?;
@@ -286,6 +315,7 @@ impl Gaps {
             let checkpoint = {
                 let mut tracker = self.tracker_for_change();
                 load(&mut tracker, &now, state);
+                tracker.note_unpublished();
                 tracker.final_checkpoint(&now)
             };
             match checkpoint {

@@ -2,11 +2,16 @@
 
 use std::sync::Arc;
 
+use tokio::time::timeout;
+
 use super::check::is_held_by_relay;
 use super::{Gaps, Occasion, WalStore};
+use crate::model::TableName;
 use crate::ops::{ConnectorInfo, Monitor};
+use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::Gap;
-use crate::source::postgres::{NetworkServer, SlotSession, SourceError};
+use crate::relay::state::topic::FORMER_TIMEOUT;
+use crate::source::postgres::{NetworkServer, Observation, SlotSession};
 
 impl Gaps {
     /// Returns a handle that belongs to no running connector.
@@ -20,11 +25,14 @@ impl Gaps {
     pub(in crate::relay) async fn rehearse_start(
         &self,
         database: &dyn SlotSession,
-    ) -> Result<Vec<Gap>, SourceError> {
+    ) -> Result<Vec<Gap>, Failure> {
         // A running relay has judged the slot, and has since moved it without recording each step.
         let (_, now) = self.judge(database, Occasion::Check).await?;
-        if is_held_by_relay(&now) || self.slot_position().is_none() {
+        if is_held_by_relay(&now) {
             return Ok(Vec::new());
+        }
+        if self.slot_position().is_none() {
+            return self.rehearse_first_start(database, &now).await;
         }
         // A start resumes from the recovery slot, whose gap is stored.
         let is_held = self.tracker().is_held;
@@ -51,5 +59,23 @@ impl Gaps {
                 .cloned(),
         );
         Ok(gaps)
+    }
+
+    async fn rehearse_first_start(
+        &self,
+        database: &dyn SlotSession,
+        now: &Observation,
+    ) -> Result<Vec<Gap>, Failure> {
+        let recall = timeout(FORMER_TIMEOUT, self.recall_own_offset(database));
+        recall.await.unwrap_or_else(|_| {
+            let topic = self.0.config.offsets.position_topic();
+            Err(Failure::NotYet(format!("topic {topic} is unavailable")))
+        })?;
+        Ok(Vec::from_iter(self.tracker().gap_after_own_offset(now)))
+    }
+
+    /// Returns whether a stored or rehearsed gap says that this table's events still bypass the stream.
+    pub(in crate::relay) fn has_ongoing_gap(&self, table: &TableName) -> bool {
+        self.tracker().has_ongoing_gap(table)
     }
 }

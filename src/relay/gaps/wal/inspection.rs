@@ -25,7 +25,7 @@ impl Gaps {
             count => excluded.iter().filter(|it| !it.is_publishable).count() < count,
         };
         let publication = stream.publication.as_ref();
-        tracker.is_unpublished = !publication.is_some_and(|it| has_source && it.inserts);
+        tracker.set_unpublished(!publication.is_some_and(|it| has_source && it.inserts));
 
         let published = publication.map(|publication| Operations {
             updates: publication.updates,
@@ -83,9 +83,7 @@ impl Gaps {
     /// Records that this process has created or completed the publication, and created the slot.
     pub(in crate::relay) fn on_slot_created(&self) {
         *self.0.retains_wal.lock() = Some(true);
-        let mut tracker = self.tracker_for_change();
-        tracker.is_unpublished = false;
-        tracker.outboxes.set_excluded(Vec::new());
+        self.tracker_for_change().on_slot_created();
     }
 
     /// Records that nobody is known to have read the slot, so that older rows may be unsent.

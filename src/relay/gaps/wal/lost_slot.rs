@@ -1,15 +1,8 @@
 //! What gap detection knows and stores between the loss of the slot and its replacement.
 
-use std::time::Duration;
-
-use tokio::time::timeout;
-
-use super::{Gaps, Occasion};
+use super::Gaps;
 use crate::model::SlotName;
 use crate::source::postgres::{SlotFacts, SlotSession, SourceError};
-
-/// The time for which a preflight waits for the offsets topic to store a lost slot's gap.
-const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Gaps {
     /// Returns whether a relay is known to have read the slot on this database system.
@@ -56,7 +49,7 @@ impl Gaps {
             return Ok(());
         }
         // The state may have become readable only now.
-        self.check(database, Occasion::Check).await?;
+        self.check(database).await?;
 
         let mut options = self.source().clone();
         options.slot = slot.clone();
@@ -71,11 +64,7 @@ impl Gaps {
             gap.id,
             gap.describe()
         );
-        if self.store().is_topic() {
-            // A start that is refused exits before the background task has written. After a failure, that
-            // task or the next start tries again.
-            let _ = timeout(STORE_TIMEOUT, self.store_due(database, Occasion::Check)).await;
-        }
-        self.check(database, Occasion::Check).await
+        self.store_before_refusal(database).await;
+        self.check(database).await
     }
 }

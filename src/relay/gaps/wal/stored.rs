@@ -12,8 +12,8 @@
 //! Every release preserves the parts that it does not know, so releases can run side by side. One
 //! that rewrites [`CommentGaps`] drops the fields that it does not know.
 //!
-//! The state is written at startup, pause and shutdown, shortly after each connection, when a gap
-//! changes, and every ten minutes while events flow.
+//! The state is written at startup, pause and shutdown, shortly after each connection, when a blocker
+//! ends one, when a gap changes, and every ten minutes while events flow.
 
 use std::ops::{Deref, DerefMut};
 
@@ -65,17 +65,20 @@ pub(crate) struct CommentGaps {
     /// The slots whose position this one has taken over, after `slot.name` was changed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(in crate::relay) continues: Vec<String>,
+    /// The end of the WAL when the slot was replaced by a copy of an earlier position, until the record
+    /// has passed it. A standby never moves its copy of a slot back, so it can be anywhere up to there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) moved_back_from: Option<u64>,
 }
 
-/// Where a clean stop has left the slot.
+/// The position to which 0.1.5 advances a slot that has fallen back. It is kept but never used, because
+/// a restored database has other events before the same position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::relay) struct FinalPosition {
-    pub(in crate::relay) lsn: u64,
-    /// The position from which relays have read the slot up to there.
-    pub(in crate::relay) read_from: u64,
-    pub(in crate::relay) timeline: u32,
-    /// See [`Observation::server_start`](crate::source::postgres::Observation::server_start).
-    pub(in crate::relay) server_start: i64,
+pub(super) struct ResumePosition {
+    lsn: u64,
+    read_from: u64,
+    timeline: u32,
+    server_start: i64,
 }
 
 /// Two digests of the same destination.
@@ -107,9 +110,9 @@ pub(super) struct PublicationCheckpoint {
     /// A hash of the role that wrote it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) role: Option<u32>,
-    /// Present in a final checkpoint.
+    /// Present in a final checkpoint of 0.1.5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) final_position: Option<FinalPosition>,
+    pub(super) final_position: Option<ResumePosition>,
     /// Whether the recorded position is that of a recovery slot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_held: bool,
@@ -206,6 +209,13 @@ impl Stored {
         checkpoint.is_some_and(|checkpoint| checkpoint.is_held)
     }
 
+    /// Returns whether the outboxes were found unpublished since the checkpoint.
+    pub(super) fn is_interrupted(&self) -> bool {
+        let checkpoint = self.gaps.checkpoint.as_ref();
+        let fingerprint = checkpoint.and_then(|checkpoint| checkpoint.fingerprint.as_ref());
+        fingerprint.is_some_and(|fingerprint| fingerprint.is_interrupted)
+    }
+
     /// Returns whether this has nothing but the marker and the connector.
     pub(in crate::relay) fn is_blank(&self) -> bool {
         self.record.is_none() && self.gaps == CommentGaps::default()
@@ -251,12 +261,6 @@ impl Stored {
         records.is_some_and(|(own, other)| {
             own.reads.system == other.reads.system && own.confirmed > other.confirmed
         })
-    }
-
-    /// Returns the position that the slot had at the last clean stop, and the system that it was in.
-    pub(in crate::relay) fn final_position(&self) -> Option<(FinalPosition, &str)> {
-        let position = self.gaps.checkpoint.as_ref()?.final_position?;
-        Some((position, &self.record.as_ref()?.reads.system))
     }
 
     /// Takes over the state of the connector's former slot or publication. Open gaps of both remain.

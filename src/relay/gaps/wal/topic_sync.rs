@@ -3,6 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tokio::time::timeout;
+
 use super::{Gaps, Occasion};
 use crate::clock;
 use crate::model::{ErrorChain, scale_check_interval};
@@ -12,6 +14,8 @@ use crate::source::postgres::{SlotSession, SourceError, StreamFacts};
 const BUSY_INTERVAL: Duration = Duration::from_secs(20);
 /// The interval between reads otherwise. They show a standby the reader's gaps.
 const IDLE_INTERVAL: Duration = Duration::from_secs(300);
+/// The time for which a preflight waits for a write before it refuses to start.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Gaps {
     /// Runs for as long as the connector is monitored.
@@ -24,12 +28,27 @@ impl Gaps {
             }
 
             // A network partition does not produce an error.
-            let sync = tokio::time::timeout(IDLE_INTERVAL, Box::pin(self.sync()));
+            let sync = timeout(IDLE_INTERVAL, Box::pin(self.sync()));
             if let Ok(Err(error)) = sync.await {
                 tracing::debug!(error = %ErrorChain(&error), "Could not store the connector's state.");
             }
             synced_at = clock::now();
             self.publish();
+        }
+    }
+
+    /// Stores at once that a preflight has found the outboxes unpublished, if it has.
+    pub(in crate::relay) async fn store_interruption(&self, database: &dyn SlotSession) {
+        if self.tracker().due_interruption().is_some() {
+            self.store_before_refusal(database).await;
+        }
+    }
+
+    /// Stores what is due, because a start that is refused exits before the background task has written.
+    /// After a failure, that task or the next start tries again.
+    pub(super) async fn store_before_refusal(&self, database: &dyn SlotSession) {
+        if self.store().is_topic() {
+            let _ = timeout(REFUSAL_TIMEOUT, self.store_due(database, Occasion::Check)).await;
         }
     }
 

@@ -1,9 +1,11 @@
 //! Turns successive observations of the server into gaps. It performs no I/O.
 //!
 //! `slot`, `publication` and `outboxes` each compare one part of an observation with what is known,
-//! and apply the result. A *mark* is a point in time before which every event is accounted for.
+//! and apply the result. `interruption` remembers what only an inspection could see. A *mark* is a point
+//! in time before which every event is accounted for.
 
 mod checkpoint;
+mod interruption;
 mod lost_slot;
 mod operations;
 mod outboxes;
@@ -11,6 +13,7 @@ mod publication;
 mod reader;
 mod slot;
 
+use interruption::Interruptions;
 use operations::TrackedOperations;
 pub(in crate::relay) use outboxes::Exclusion;
 use outboxes::TrackedOutboxes;
@@ -28,7 +31,7 @@ use crate::source::postgres::{
 
 /// The reason for an observation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::relay) enum Occasion {
+pub(super) enum Occasion {
     /// A periodic check, or one while the slot cannot be read yet.
     Check,
     /// This process is about to read the slot.
@@ -64,7 +67,8 @@ pub(super) struct Tracker {
     pub(super) settings: TrackerSettings,
     pub(super) tables: Vec<(RelationId, TableName)>,
     /// Whether the last inspection found that no outbox's inserts are published.
-    pub(super) is_unpublished: bool,
+    is_unpublished: bool,
+    interruptions: Interruptions,
     pub(super) outboxes: TrackedOutboxes,
     pub(super) operations: TrackedOperations,
     pub(super) ledger: OpenGaps,
@@ -77,10 +81,12 @@ pub(super) struct Tracker {
     anchor: KnownSlotPosition,
     /// Whether the anchor is the position of a recovery slot, from which no relay has resumed yet.
     pub(super) is_held: bool,
+    /// The position in the connector's own offset, if that is the only trace of an earlier slot.
+    pub(super) own_offset: Option<Lsn>,
+    /// See [`CommentGaps::moved_back_from`](super::stored::CommentGaps::moved_back_from).
+    pub(super) moved_back_from: Option<Lsn>,
     /// The timeline of the anchor and the marks, if it is known.
     pub(super) timeline: Option<u32>,
-    /// The position at which this process began to read, or its predecessor did after a clean stop.
-    read_from: Option<u64>,
     pub(super) fingerprint: Option<PublicationFingerprint>,
     /// The number of the publication's members when it had that fingerprint, or 0 if unknown.
     members: u32,
@@ -140,8 +146,10 @@ impl Tracker {
 
     /// Records the end of an attempt. Everything before `confirmed` was acknowledged.
     pub(super) fn on_disconnected(&mut self, confirmed: Lsn) {
-        if !self.phase.is_idle() {
-            self.anchor.leave_at(confirmed);
+        match self.phase {
+            Phase::Streaming { .. } => self.anchor.leave_at(confirmed),
+            Phase::Connecting { .. } => self.anchor.disown(),
+            Phase::Idle { .. } => {}
         }
         let last_pid = self.phase.pid();
         self.phase = Phase::Idle { last_pid };
@@ -157,6 +165,7 @@ impl Tracker {
 
     /// Takes over what other processes have written since the comment was last read.
     pub(super) fn load(&mut self, stored: Stored, can_store: bool) {
+        self.adopt_interruption(&stored);
         let previous = self.ledger.load(stored, can_store);
         self.drop_repeated_losses();
         self.judge_earlier_start();
@@ -208,6 +217,7 @@ impl Tracker {
     ) -> Vec<Gap> {
         let publication = self.usable_publication(now);
         let Some(slot) = &now.slot else {
+            self.interruptions = Interruptions::default();
             self.await_first_slot(publication, now);
             return Vec::new();
         };
@@ -216,9 +226,6 @@ impl Tracker {
             xid: slot.catalog_xmin.map(|xid| xid.0),
             ..GapBoundary::default()
         });
-        if let Some(known) = &mut self.fingerprint {
-            known.is_interrupted |= self.is_unpublished || now.publication.is_none();
-        }
 
         // A slot cannot be moved while it is being read, so only a start has to judge it.
         let holder = self.phase.reader_of(slot);
@@ -232,6 +239,7 @@ impl Tracker {
         if holder == Reader::OtherRelay {
             self.streamed.interrupt();
         }
+        self.note_interruption(reader, now);
 
         let opened = match publication {
             Some(publication) if reader == Reader::ThisProcess => {
@@ -297,6 +305,7 @@ impl Tracker {
             Reader::NoRelay => return,
         };
         self.is_held = false;
+        self.moved_back_from.take_if(|end| *end <= slot.confirmed);
 
         // A mark says that no event was missed before it, which requires a checked publication.
         let Some(publication) = publication else {

@@ -1,10 +1,13 @@
 //! One attempt of a connector: preflight, snapshot and stream.
 
 use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
 
 use super::WalRelay;
 use crate::config::PostgresSettings;
-use crate::model::list_names;
+use crate::model::{Lsn, list_names};
 use crate::relay::delivery::exactly_once::WalOrigin;
 use crate::relay::delivery::heartbeat::Heartbeats;
 use crate::relay::delivery::{Delivery, DeliveryHealth};
@@ -29,6 +32,11 @@ use crate::source::postgres::{
 };
 use crate::translate::EventTranslator;
 
+/// The pause before the preflight is repeated, in case a client keeps taking the slot only briefly.
+const LOST_RACE_DELAY: Duration = Duration::from_millis(100);
+
+type Connection = (ReplicationStream, Inbound, SystemIdentity);
+
 impl WalRelay<'_> {
     /// Runs one attempt: prepare, connect, relay. Returns `Ok` only if a stop was requested or the
     /// skip is complete.
@@ -37,18 +45,10 @@ impl WalRelay<'_> {
         let source = &config.source;
         let status = self.status;
 
-        let Some(mut prepared) = Box::pin(self.prepare(stop)).await? else {
+        let Some((mut prepared, connection)) = Box::pin(self.acquire_slot(stop)).await? else {
             return Ok(());
         };
-        let connection = tokio::select! {
-            biased;
-            result = status.alive_during(self.connect(&prepared)) => result,
-            () = stop.requested() => return Ok(()),
-        };
-        let (stream, inbound, system) = match connection {
-            Ok(connection) => connection,
-            Err(error) => return Err(retry_if_lost(error, &self.gaps, source).await),
-        };
+        let (stream, inbound, system) = connection;
         let translator = self.on_connected(&mut prepared, &system, stream.backend_pid())?;
 
         let timeouts = FeedbackTimeouts::new(source.status_interval, prepared.wal_sender_timeout);
@@ -145,6 +145,40 @@ impl WalRelay<'_> {
         }
     }
 
+    /// Prepares and opens the stream. A process that loses the race for the slot stands by like any
+    /// other. Returns `None` if a stop is requested first.
+    async fn acquire_slot(
+        &mut self,
+        stop: &Stop,
+    ) -> Result<Option<(PreparedStream, Connection)>, Failure> {
+        let status = self.status;
+        loop {
+            let acquire = async {
+                let Some(prepared) = Box::pin(self.prepare(stop)).await? else {
+                    return Ok(None);
+                };
+                let connect = status.alive_during(self.connect(&prepared));
+                let connection = tokio::select! {
+                    biased;
+                    connection = connect => connection,
+                    () = stop.requested() => return Ok(None),
+                };
+                match connection {
+                    Ok(connection) => Ok(Some((prepared, connection))),
+                    Err(error) => Err(retry_if_lost(error, &self.gaps, &self.config.source).await),
+                }
+            };
+
+            match acquire.await {
+                Err(Failure::SlotTaken) => {}
+                outcome => return outcome,
+            }
+            self.has_stood_by = true;
+            self.gaps.on_disconnected(Lsn::ZERO);
+            sleep(LOST_RACE_DELAY).await;
+        }
+    }
+
     /// Runs the preflight, and a snapshot if it calls for one, until the slot can be streamed. Returns
     /// `None` if a stop interrupts the preflight.
     async fn prepare(&mut self, stop: &Stop) -> Result<Option<PreparedStream>, Failure> {
@@ -182,10 +216,7 @@ impl WalRelay<'_> {
     }
 
     /// Opens the replication stream, on the server that the preflight has checked.
-    async fn connect(
-        &mut self,
-        prepared: &PreparedStream,
-    ) -> Result<(ReplicationStream, Inbound, SystemIdentity), Failure> {
+    async fn connect(&mut self, prepared: &PreparedStream) -> Result<Connection, Failure> {
         let servers = self.gaps.servers();
         let source = &self.config.source;
         let server = &prepared.server;
@@ -194,7 +225,13 @@ impl WalRelay<'_> {
         let identity = self.config.identity();
         let timeout = prepared.wal_sender_timeout_override;
         let start = servers.start_stream(&identity, source, server, timeout);
-        Ok(start.await?)
+        start.await.map_err(|error| {
+            if error.is_slot_in_use() {
+                Failure::SlotTaken
+            } else {
+                error.into()
+            }
+        })
     }
 
     /// Records that a stream has started, and returns a translator that knows its outboxes.
@@ -213,7 +250,6 @@ impl WalRelay<'_> {
 
         self.last_backend_pid = Some(backend_pid);
         self.gaps.on_connected(backend_pid, system.timeline);
-        self.has_streamed_since_reset = true;
         self.monitor
             .stream_started(std::mem::take(&mut prepared.findings));
         Ok(translator)

@@ -16,7 +16,7 @@ impl WalRelay<'_> {
 
         let has_other_slot = self.has_other_slot();
         let Some(delivery) = self.producer.current() else {
-            return self.save_slot_position().await;
+            return self.gaps.save_final_position().await;
         };
 
         let in_flight = delivery.in_flight();
@@ -44,20 +44,13 @@ impl WalRelay<'_> {
         if drops_slot {
             self.drop_slot().await;
         } else {
-            self.save_slot_position().await;
+            self.gaps.save_final_position().await;
         }
     }
 
     /// Returns whether another slot retains WAL in place of the configured one.
     pub(super) fn has_other_slot(&self) -> bool {
         self.first_start.holding_slot.is_in_use() || self.status.recovery_slot().is_some()
-    }
-
-    /// Records the slot's final position for the next process.
-    pub(super) async fn save_slot_position(&self) {
-        if self.has_streamed {
-            self.gaps.save_final_position().await;
-        }
     }
 
     /// Drops the slot after a clean shutdown, as Debezium does with `slot.drop.on.stop`.

@@ -10,7 +10,7 @@ use crate::model::finding::Finding;
 use crate::model::{Cause, ErrorClass, Problem, advice};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::PreflightError;
-use crate::relay::gaps::wal::{Gaps, Occasion};
+use crate::relay::gaps::wal::Gaps;
 use crate::relay::wal::disconnect::StreamObservation;
 use crate::relay::wal::findings::{self, SchemaGuard, SlotUse, WarningLog};
 use crate::relay::wal::former_slots::FormerSlots;
@@ -106,7 +106,7 @@ impl SlotCheck {
             self.check_stream(database, &facts).await?;
         }
 
-        self.gaps.check(database, Occasion::Check).await?;
+        self.gaps.check(database).await?;
         refusal.map_or(Ok(Primary::Same), Err)
     }
 

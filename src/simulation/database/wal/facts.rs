@@ -162,7 +162,6 @@ impl State {
             next_xid: Xid(self.next_xid),
             log_end: Lsn::new(self.wal_end),
             time: self.world.elapsed().as_millis() as i64,
-            server_start: self.resets,
             recovery_end: self.recovery_end.map(Lsn::new),
             timelines: Vec::new(),
             slot: self.has_slot.then(|| ObservedSlot {

@@ -119,6 +119,12 @@ impl State {
         gaps.iter().map(|gap| gap["id"].as_u64().unwrap()).collect()
     }
 
+    pub(super) fn definite_gaps(&self) -> usize {
+        let gaps = self.open_gaps_in(self.stores.last_written);
+        let is_definite = |gap: &&Value| gap["is_tentative"] == false;
+        gaps.iter().filter(is_definite).count()
+    }
+
     pub(super) fn forgotten_events(&self) -> Vec<EventNumber> {
         let gaps = Store::ALL.map(|store| self.open_gaps_in(store)).concat();
         let exists = |row: &Row| {

@@ -15,6 +15,8 @@ pub(super) struct SlotLoss {
     pub(super) held: Option<u64>,
     /// Whether the operator has dropped the recovery slot of this loss.
     is_saving_disk: bool,
+    /// The position of the standby's copy of a slot that was moved back, until the slot has passed it.
+    pub(super) on_standby: Option<u64>,
 }
 
 impl SlotLoss {
@@ -125,6 +127,9 @@ impl State {
             self.holder.is_none(),
             "a slot was replaced while it was being read"
         );
+        if self.has_slot {
+            self.loss.on_standby = Some(self.confirmed);
+        }
         self.remove_slot();
     }
 

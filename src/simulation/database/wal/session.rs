@@ -250,17 +250,10 @@ impl SlotSession for CatalogSession {
 
     async fn advance_slot(&self, slot: &SlotName, target: Lsn) -> Result<()> {
         let advance = self.query(|state| {
-            if state.is_holding_slot(slot) {
-                state.advance_holding_slot(target.offset());
-            } else if state.holder.is_some() {
-                return false;
-            } else if state.confirmed < target.offset() {
-                state.confirm(target.offset());
-            }
-            true
+            assert!(state.is_holding_slot(slot), "{slot} was advanced");
+            state.advance_holding_slot(target.offset());
         });
-        let active = || SourceError::NotYet("the slot is active".to_owned());
-        advance.await?.then_some(()).ok_or_else(active)
+        advance.await
     }
 
     async fn drop_slot(&self, slot: &SlotName) -> Result<()> {

@@ -14,7 +14,7 @@ use crate::simulation::link::Link;
 use crate::simulation::options::TABLE_COUNT;
 use crate::simulation::oracle::{EventForm, EventNumber, Row};
 use crate::simulation::world::World;
-use crate::source::postgres::{SystemIdentity, TimelineSwitch};
+use crate::source::postgres::{SourceError, SystemIdentity, TimelineSwitch};
 
 pub(super) const SYSTEM_ID: &str = "7";
 /// The length of every WAL record.
@@ -45,9 +45,9 @@ pub(super) struct State {
     pub(super) stores: Stores,
     pub(super) wal_end: u64,
     /// The position up to which a standby is known to have the WAL.
-    replicated: u64,
+    pub(super) replicated: u64,
     pub(super) committed: Vec<Transaction>,
-    open: BTreeMap<u64, Transaction>,
+    pub(super) open: BTreeMap<u64, Transaction>,
     pub(super) next_xid: u32,
     /// The timelines before the current one.
     pub(super) timelines: Vec<TimelineSwitch>,
@@ -195,7 +195,7 @@ impl State {
     }
 
     /// Returns the rows of the transactions that commit in this range, each with its transaction.
-    fn rows(&self, commits: Range<u64>) -> impl Iterator<Item = (&Transaction, &Row)> {
+    pub(super) fn rows(&self, commits: Range<u64>) -> impl Iterator<Item = (&Transaction, &Row)> {
         self.transactions(commits).flat_map(|transaction| {
             transaction
                 .rows
@@ -307,6 +307,7 @@ impl State {
             .for_each(|event| self.world.on_confirmed(event));
         self.earlier_positions.push(self.confirmed);
         self.confirmed = position;
+        self.loss.on_standby.take_if(|copy| *copy <= position);
     }
 
     /// Does what `pg_replication_slot_advance` does, if an event is pending and the connector has
@@ -328,49 +329,18 @@ impl State {
         (self.world).on_effect(format_args!("slot at {position:X}"), Fault::LostPosition);
     }
 
-    /// Restarts after a crash, with the slot's last saved position.
-    pub(super) fn restart(&mut self) {
-        self.recover();
-        let slot = format_args!("slot at {:X}", self.confirmed);
-        self.world.on_effect(slot, Fault::StalePosition);
-    }
+    /// Returns the error for a stream that cannot have the slot.
+    pub(super) fn refusal_to_stream(&self) -> SourceError {
+        if !self.has_slot {
+            return SourceError::NotYet("the slot does not exist".to_owned());
+        }
 
-    /// Promotes a standby with an earlier copy of the slot. It can lack the last transactions, whose
-    /// positions and IDs are then used again.
-    pub(super) fn fail_over(&mut self) {
-        let replayed = self.committed.len().saturating_sub(fastrand::usize(..4));
-        let start = self.timelines.last().map_or(0, |it| it.end.offset());
-        let start = start.max(self.replicated);
-        let end = (self.committed.get(replayed)).map_or(self.wal_end, |it| it.commit.max(start));
-        let lost = Vec::from_iter(self.rows(end..u64::MAX).map(|(_, row)| row.number));
-        self.world.excuse("the standby lacks", &lost);
-        let kept = self.committed.partition_point(|it| it.commit < end);
-        let unwritten = self
-            .committed
-            .drain(kept..)
-            .filter(|it| it.rows[0].0 >= end);
-        self.next_xid = unwritten.map(|it| it.xid).fold(self.next_xid, u32::min);
-        self.timelines.push(TimelineSwitch {
-            timeline: self.identity().timeline,
-            end: Lsn::new(end),
-        });
-        self.wal_end = end;
-        self.earlier_positions.retain(|position| *position <= end);
-        self.confirmed = self.confirmed.min(end);
-        self.loss.since = self.loss.since.map(|since| since.min(end));
-        self.fail_over_former_slots();
-        self.lose_holding_slot();
-        self.recover();
-        let state = format_args!("slot at {:X}, WAL at {end:X}", self.confirmed);
-        self.world.on_effect(state, Fault::Failover);
-    }
-
-    fn recover(&mut self) {
-        let saved = fastrand::usize(..=self.earlier_positions.len());
-        self.confirmed = (self.earlier_positions.drain(saved..).next()).unwrap_or(self.confirmed);
-        self.open.clear();
-        self.holder = None;
-        (self.reads, self.resets) = (0, self.resets + 1);
-        self.recovery_end = Some(self.wal_end);
+        SourceError::Server {
+            doing: "starting replication",
+            message: "the slot is active".to_owned(),
+            code: "55006".to_owned(),
+            routine: "ReplicationSlotAcquire".to_owned(),
+            hint: String::new(),
+        }
     }
 }

@@ -20,8 +20,6 @@ pub(crate) struct Observation {
     pub(crate) log_end: Lsn,
     /// The server's clock, in Unix milliseconds.
     pub(crate) time: i64,
-    /// The time at which the server started, in Unix milliseconds.
-    pub(crate) server_start: i64,
     /// The position at which the server finished recovery, if it was promoted or had crashed.
     pub(crate) recovery_end: Option<Lsn>,
     /// The ancestors of the server's timeline, if the caller has looked them up.
@@ -30,6 +28,21 @@ pub(crate) struct Observation {
     pub(crate) reads: SlotReads,
     pub(crate) publication: Option<ObservedPublication>,
     pub(crate) activity: TableActivity,
+}
+
+impl Observation {
+    /// Returns whether the slot exists and has had no reader, given that no state records one.
+    pub(crate) fn is_slot_unread(&self) -> bool {
+        let Some(slot) = &self.slot else {
+            return false;
+        };
+
+        // A crash or a failover resets the statistics. Only an owner is then sure to have left a trace.
+        let may_have_lost_reads = slot.is_synced || self.recovery_end >= Some(slot.confirmed);
+        let mut publication = self.publication.iter();
+        let would_be_recorded = publication.all(|publication| publication.may_alter);
+        self.reads.transactions == 0 && (would_be_recorded || !may_have_lost_reads)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -164,8 +177,7 @@ SELECT pg_catalog.pg_snapshot_xmin(snapshot)::text::bigint,
             'files', pg_catalog.hashtextextended(coalesce(string_agg(relfilenode::text, ' ' ORDER BY rel), ''), 0),
             'is_rewritten', coalesce(bool_or(relfilenode NOT IN (0, rel)), false),
             'since', reads.since)::text
-        FROM partitions JOIN pg_catalog.pg_class c ON c.oid = rel),
-       (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) * 1000)::bigint
+        FROM partitions JOIN pg_catalog.pg_class c ON c.oid = rel)
 FROM pg_catalog.pg_current_snapshot() AS snapshot CROSS JOIN (SELECT {reads}) AS reads
 LEFT JOIN pg_catalog.pg_replication_slots s ON s.slot_name = $2::text AND NOT s.temporary";
 
@@ -206,7 +218,6 @@ impl Database {
             next_xid: xid(row.get(1)),
             log_end: lsn(2).unwrap_or_default(),
             time: row.get(3),
-            server_start: row.get(14),
             recovery_end: lsn(4),
             timelines: Vec::new(),
             slot: lsn(5).map(|confirmed| ObservedSlot {

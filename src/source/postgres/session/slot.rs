@@ -211,7 +211,7 @@ impl Database {
         let mut retries = 0..MAX_DROP_RETRIES;
         loop {
             match self.query(OPERATION, sql, &[&slot.as_str()]).await {
-                Err(error) if error.sqlstate() == Some("55006") && retries.next().is_some() => {
+                Err(error) if error.is_slot_in_use() && retries.next().is_some() => {
                     tokio::time::sleep(DROP_RETRY_DELAY).await;
                 }
                 // Another instance has just dropped it.

@@ -204,11 +204,41 @@ async fn slot_consumed_by_another_client() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn outbox_unpublished_for_a_while() {
-    assert_foreseen(
-        End::Stop,
-        &["ALTER PUBLICATION $N DROP TABLE outbox", WRITE, PUBLISH],
-    )
-    .await;
+    let connector = Connector::new(Role::for_this_test()).await;
+    connector.end(connector.deliver().await, End::Stop).await;
+    connector
+        .execute(&["ALTER PUBLICATION $N DROP TABLE outbox", WRITE])
+        .await;
+    connector.assert_list(1, "public.outbox");
+
+    assert_reported_after(connector, &[PUBLISH]).await;
+}
+
+/// Once the table is logged again, the catalog shows nothing. Only a start that saw it can tell.
+#[tokio::test(flavor = "multi_thread")]
+async fn unlogged_outbox_is_reported_at_once_and_gets_a_gap_afterwards() {
+    // A table cannot be made UNLOGGED while a publication lists it.
+    let connector = Connector::new(Role::WithTopic).await;
+    let setup = &connector.setup;
+    let publish_all = "DROP PUBLICATION $N; CREATE PUBLICATION $N FOR ALL TABLES";
+    connector
+        .execute(&[DROP_SLOT, publish_all, CREATE_SLOT])
+        .await;
+    connector.end(connector.deliver().await, End::Stop).await;
+    connector
+        .execute(&["ALTER TABLE outbox SET UNLOGGED", WRITE])
+        .await;
+
+    connector.assert_list(1, "public.outbox");
+    assert_eq!(connector.status(1)["ready_for_upgrade"], false);
+    let teardown = setup.run_command("teardown", &[]);
+    teardown.assert_exit(0, &["--apply would be refused", "--discard-pending"]);
+    assert_eq!(setup.run_until_exit().0, 3);
+
+    connector.execute(&["ALTER TABLE outbox SET LOGGED"]).await;
+    connector.assert_list(1, EXPECTED);
+    let outboxd = setup.start().await;
+    assert_eq!(wait_for_open_gap(&outboxd, "missing").await.missing, 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]

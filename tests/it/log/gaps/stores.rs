@@ -12,7 +12,7 @@ use crate::support::missing_events::{open_gaps, wait_for_open_gap, wait_until_ga
 use crate::support::outboxd::{CommandOutput, Outboxd, warnings_and_errors};
 use crate::support::proxy::{Fault, Proxy};
 use crate::support::role::state_topic;
-use crate::support::services::{DedicatedKafka, Services};
+use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services};
 use crate::support::{eventually, topic};
 
 impl Fixture {
@@ -128,6 +128,33 @@ async fn topic_reveals_a_slot_that_was_dropped_during_a_stop() {
                 .all(|field| field.is_string() || field.is_number())
         );
     }
+}
+
+/// The topic then has a final position that is ahead of the slot, on the same timeline.
+#[tokio::test(flavor = "multi_thread")]
+async fn event_after_a_restore_of_the_files_is_delivered() {
+    let postgres = DedicatedPostgres::start();
+    let mut fixture = Fixture::with_topic(Services::shared().with_postgres(&postgres)).await;
+    fixture.stop(fixture.setup.start().await).await;
+    let copy = postgres.copy_files();
+    fixture.database.reconnect().await;
+
+    let outboxd = fixture.setup.start().await;
+    for _ in 0..20 {
+        fixture.write_and_delete("old").await;
+    }
+    fixture.deliver("last").await;
+    fixture.stop(outboxd).await;
+
+    postgres.restore_files(&copy);
+    fixture.database.reconnect().await;
+    fixture.write_and_delete("new").await;
+    let outboxd = fixture.setup.start().await;
+    fixture.write_and_delete("next").await;
+
+    let keys = keys_until(&fixture.database, "next").await;
+    assert_eq!(keys[keys.len() - 2..], ["new", "next"]);
+    assert!(open_gaps(&outboxd).await.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]

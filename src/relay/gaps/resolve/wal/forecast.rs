@@ -9,6 +9,7 @@ use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, GapPeriod, GapState, advice};
 use crate::relay::audit::AuditLimits;
+use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{Gap, routing_hash};
 use crate::relay::gaps::resolve::outcome::GapOutcome;
 use crate::relay::gaps::wal::{Gaps, WalStore};
@@ -36,6 +37,9 @@ pub(crate) struct ExpectedGap {
     description: String,
     #[serde(flatten)]
     period: GapPeriod,
+    /// Whether events bypass the stream at this moment.
+    #[serde(skip)]
+    is_ongoing: bool,
 }
 
 impl GapForecast {
@@ -43,13 +47,14 @@ impl GapForecast {
         database: &Database,
         store: &WalStore,
         stream: &StreamFacts,
-    ) -> Result<Self, SourceError> {
+    ) -> Result<Self, Failure> {
         let config = store.config();
         let detection = Gaps::detached(store);
         detection.set_facts(stream, exclusions(stream, config));
         let gaps = Box::pin(detection.rehearse_start(database)).await?;
 
-        let mut expected = Vec::new();
+        let bypass = find_bypass(stream, config, &detection);
+        let mut expected = Vec::from_iter(bypass.map(ExpectedGap::ongoing));
         if !gaps.is_empty() && Box::pin(has_newer_state(database, store, stream)).await? {
             expected.push(ExpectedGap::undetermined(
                 "it will first take over the state of the former slot or publication",
@@ -65,6 +70,30 @@ impl GapForecast {
             has_position: detection.slot_position().is_some(),
         })
     }
+}
+
+/// Returns why events bypass the slot now, unless a gap says so. A start is refused meanwhile, and
+/// judges the period only once it has ended.
+fn find_bypass(stream: &StreamFacts, config: &PostgresSettings, gaps: &Gaps) -> Option<String> {
+    // Another plug-in needs no publication.
+    let slot = stream
+        .slot
+        .as_ref()
+        .filter(|slot| !slot.needs_conversion())?;
+    let name = &config.source.publication;
+    let state = match &stream.publication {
+        None => "does not exist",
+        Some(publication) if !publication.inserts => "does not publish inserts",
+        Some(_) => {
+            let mut excluded = exclusions(stream, config).into_iter();
+            // A running relay publishes a new outbox within seconds, and sends its rows.
+            let lasting = excluded.find(|exclusion| {
+                !(exclusion.is_publishable && slot.active || gaps.has_ongoing_gap(&exclusion.table))
+            });
+            return lasting.map(|exclusion| exclusion.problem);
+        }
+    };
+    Some(format!("Publication {name} {state}"))
 }
 
 /// Returns whether a start would first take over the state of another slot or publication.
@@ -141,6 +170,17 @@ impl ExpectedGap {
             missing: 0,
             description: format!("{statement}: {detail}."),
             period,
+            is_ongoing: false,
+        }
+    }
+
+    fn ongoing(problem: String) -> Self {
+        Self {
+            state: GapState::Unknown,
+            missing: 0,
+            description: format!("Events may be missing, because they bypass the slot. {problem}."),
+            period: GapPeriod::default(),
+            is_ongoing: true,
         }
     }
 
@@ -151,7 +191,12 @@ impl ExpectedGap {
             missing: 0,
             description: format!("Cannot tell whether the next start will open a gap: {reason}."),
             period: GapPeriod::default(),
+            is_ongoing: false,
         }
+    }
+
+    pub(crate) const fn is_ongoing(&self) -> bool {
+        self.is_ongoing
     }
 
     pub(crate) const fn is_gap(&self) -> bool {
@@ -166,6 +211,10 @@ impl ExpectedGap {
     pub(crate) fn finding(&self) -> Finding {
         let message = &self.description;
         match self.state {
+            _ if self.is_ongoing => {
+                let step = "keep the outbox's rows; `outboxd check FILE` prints the fix";
+                Finding::warning(message, advice(step)).with_cause(Cause::TableNotCaptured)
+            }
             GapState::Missing | GapState::Unknown => {
                 Finding::warning(message, advice(NEXT_STEP)).with_cause(Cause::GapOpen)
             }

@@ -18,6 +18,8 @@ pub(crate) struct KnownSlot<'k> {
     pub(crate) mark: GapBoundary,
     /// The mark of the stored checkpoint, which can be older.
     pub(crate) stored_mark: Option<&'k GapBoundary>,
+    /// The position up to which a standby's copy of the slot may be ahead, because ours was moved back.
+    pub(crate) moved_back_from: Option<Lsn>,
     /// Whether a relay may have read the slot since, without being able to record that.
     pub(crate) may_have_unrecorded_reader: bool,
 }
@@ -45,6 +47,8 @@ pub(crate) enum SlotReason {
     MovedWithoutReads,
     /// It is beyond the end of recovery, which a slot that survived the crash or failover cannot be.
     BeyondRecovery,
+    /// It may be the copy of a standby that had not followed when the slot was moved back.
+    NotMovedBack,
     /// It is in another cluster, as after a restore from a dump.
     OtherSystem,
 }
@@ -60,6 +64,7 @@ impl SlotReason {
             Self::MovedAfterStop
             | Self::MovedWithoutReads
             | Self::BeyondRecovery
+            | Self::NotMovedBack
             | Self::OtherSystem => Some(SuspicionLevel::Definite),
         }
     }
@@ -103,7 +108,12 @@ pub(crate) fn judge_slot(
         slot.confirmed
     };
 
-    let reason = find_reason(&expected, slot, now);
+    let may_be_standbys_copy =
+        expected.reads.since != now.reads.since && Some(slot.confirmed) <= known.moved_back_from;
+    let reason = match find_reason(&expected, slot, now) {
+        SlotReason::AheadOfCheckpoint if may_be_standbys_copy => SlotReason::NotMovedBack,
+        reason => reason,
+    };
     let is_routine = match reason {
         // After a clean stop, it takes a reader that is only presumed.
         SlotReason::AheadOfCheckpoint => !known.record.is_last,
@@ -209,8 +219,11 @@ fn fallback_mark(known: &KnownSlot<'_>, now: &Observation) -> Option<GapBoundary
         return Some(only_time);
     }
 
-    let common_end = known.fork.or(now.recovery_end)?.offset();
-    if known.record.reads.since == now.reads.since || known.mark.lsn <= common_end {
+    // A copy of a stopped server keeps its statistics, so only the end of its WAL can reveal it.
+    let has_recovered = known.record.reads.since != now.reads.since;
+    let recovery_end = known.fork.or(now.recovery_end).filter(|_| has_recovered);
+    let common_end = recovery_end.unwrap_or(now.log_end).offset();
+    if known.mark.lsn <= common_end {
         return None;
     }
 
@@ -256,7 +269,6 @@ mod tests {
                 next_xid: Xid(9),
                 log_end: Lsn::new(900),
                 time: 0,
-                server_start: 0,
                 recovery_end: None,
                 timelines: Vec::new(),
                 slot: None,

@@ -24,6 +24,7 @@ impl WalStore {
         copy: &SourceOptions,
     ) -> Result<(), SourceError> {
         let now = database.observe(copy, &[]).await?;
+        let log_end = now.log_end.offset();
         let record = now.slot.and_then(|slot| {
             Some(SlotRecord {
                 confirmed: slot.confirmed,
@@ -35,6 +36,7 @@ impl WalStore {
 
         let update = self.update(database, |stored| {
             stored.record = stored.record.take().or_else(|| record.clone());
+            stored.gaps.moved_back_from = Some(log_end);
         });
         ignore_deferrable_error(update.await.map(drop))
     }

@@ -2,10 +2,10 @@
 
 use super::{Occasion, Tracker};
 use crate::model::{Lsn, Xid};
-use crate::relay::gaps::ledger::GapBoundary;
+use crate::relay::gaps::ledger::{Gap, GapBoundary};
 use crate::relay::gaps::wal::mark::mark_at;
-use crate::relay::gaps::wal::stored::{FinalPosition, PublicationCheckpoint};
-use crate::source::postgres::{Observation, PublicationFingerprint, SlotRecord};
+use crate::relay::gaps::wal::stored::{PublicationCheckpoint, Stored};
+use crate::source::postgres::{Observation, SlotRecord};
 
 /// The interval between checkpoints while events flow. Each is a DDL statement, but the audit after
 /// a crash has to cover the time since the last one.
@@ -53,30 +53,24 @@ impl Tracker {
         self.checkpoint(mark).filter(|_| is_due)
     }
 
-    /// Returns the fingerprint whose interruption has yet to be stored. The process that has seen it
-    /// may never read the slot again.
-    pub(in crate::relay::gaps::wal) fn due_interruption(&self) -> Option<PublicationFingerprint> {
-        let stored = self.ledger.stored()?.gaps.checkpoint.as_ref()?;
-        let stored = stored.fingerprint.clone().filter(|it| !it.is_interrupted)?;
-        let interrupted = PublicationFingerprint {
-            is_interrupted: true,
-            ..stored.clone()
-        };
-        (self.fingerprint == Some(interrupted)).then_some(stored)
+    /// Returns the position at which this process has left the slot, unless that is stored already.
+    pub(in crate::relay::gaps::wal) fn unstored_final_record(&self) -> Option<&SlotRecord> {
+        let own = self.anchor.own().filter(|own| own.is_last)?;
+        let mut stored = self.ledger.stored()?.record.iter();
+        let is_stored = stored.any(|record| record.is_last && record.confirmed == own.confirmed);
+        (!is_stored).then_some(own)
     }
 
-    /// Returns the checkpoint to store at a shutdown or pause, unless another process has taken over.
+    /// Returns the checkpoint to store after leaving the slot, unless another process has taken over.
     pub(in crate::relay::gaps::wal) fn final_checkpoint(
         &self,
         now: &Observation,
     ) -> Option<(PublicationCheckpoint, SlotRecord)> {
         let (slot, publication) = (now.slot.as_ref()?, now.publication.as_ref()?);
-        let anchor = self.anchor.own()?;
+        let anchor = self.unstored_final_record()?;
         // The server may not have noticed yet that the stream is closed.
         let is_free = slot.holder.is_none() || slot.holder == self.phase.pid();
-        let mut stored = self.ledger.stored()?.record.iter();
-        let is_stored = stored.any(|it| it.is_last && it.confirmed == anchor.confirmed);
-        if !is_free || is_stored || slot.confirmed > anchor.confirmed {
+        if !is_free || slot.confirmed > anchor.confirmed {
             return None;
         }
 
@@ -98,16 +92,19 @@ impl Tracker {
         if self.streamed.is_complete_from(position) && !self.streamed.has_events_from(position) {
             mark.xid_lsn = anchor.confirmed.offset();
         }
-        let (mut checkpoint, mut record) = self.checkpoint(mark)?;
-        let reading = self.read_from.zip(self.timeline);
-        checkpoint.final_position = reading.map(|(read_from, timeline)| FinalPosition {
-            lsn: slot.confirmed.offset(),
-            read_from,
-            timeline,
-            server_start: now.server_start,
-        });
+        let (checkpoint, mut record) = self.checkpoint(mark)?;
         record.reads = now.reads.clone();
         Some((checkpoint, record))
+    }
+
+    /// Takes over the store as it is after an attempt to write a checkpoint with these gaps.
+    pub(in crate::relay::gaps::wal) fn on_saved(&mut self, stored: Stored, gaps: &[Gap]) {
+        // Another process has started, so this one's position is no longer the final one.
+        let mut checkpoint = stored.gaps.checkpoint.iter();
+        if checkpoint.any(|checkpoint| checkpoint.writer != self.settings.writer) {
+            self.load(stored.clone(), true);
+        }
+        self.ledger.on_saved(stored, gaps);
     }
 
     fn checkpoint(&self, mark: GapBoundary) -> Option<(PublicationCheckpoint, SlotRecord)> {

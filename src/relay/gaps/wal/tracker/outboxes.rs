@@ -60,6 +60,12 @@ impl TrackedOutboxes {
         excluded.filter(|it| it.is_publishable).map(|it| &it.table)
     }
 
+    pub(super) fn is_excluded(&self, table: &TableName) -> bool {
+        self.excluded
+            .iter()
+            .any(|exclusion| exclusion.table == *table)
+    }
+
     fn origin(&self, id: RelationId, table: &TableName) -> OutboxOrigin {
         let known = self.known.as_ref();
         known.map_or(OutboxOrigin::Streamed, |known| known.origin(id, table))
@@ -68,7 +74,7 @@ impl TrackedOutboxes {
 
 impl Tracker {
     /// Returns the origin of each outbox that has not been streamed.
-    fn unstreamed(&self) -> HashMap<TableName, OutboxOrigin> {
+    pub(super) fn unstreamed(&self) -> HashMap<TableName, OutboxOrigin> {
         let tables = self.tables.iter();
         let origins = tables.map(|(id, name)| (name, self.outboxes.origin(*id, name)));
         let unstreamed = origins.filter(|(_, origin)| *origin != OutboxOrigin::Streamed);
@@ -78,7 +84,7 @@ impl Tracker {
     }
 
     /// Returns the outboxes that have not been streamed, but have the name of one that was.
-    fn recreated(&self) -> Vec<String> {
+    pub(super) fn recreated(&self) -> Vec<String> {
         let tables = self.tables.iter();
         let tables = tables.filter(|(id, name)| self.outboxes.origin(*id, name).is_recreated());
         tables.map(|(_, name)| name.to_string()).collect()
@@ -95,9 +101,8 @@ impl Tracker {
         let published: HashSet<u32> = publication.entries.iter().map(|(id, _)| *id).collect();
         let previous = self.outboxes.entries.iter().map(|(id, _)| *id);
         let removed: HashSet<u32> = previous.filter(|id| !published.contains(id)).collect();
-        let is_excluded = |table| self.outboxes.excluded.iter().any(|it| &it.table == table);
         let mut tables = self.tables.iter();
-        tables.any(|(id, table)| removed.contains(&id.0) && !is_excluded(table))
+        tables.any(|(id, table)| removed.contains(&id.0) && !self.outboxes.is_excluded(table))
     }
 
     /// Opens the gaps of the outboxes that changed settings or a new name have added, and returns
@@ -144,8 +149,7 @@ impl Tracker {
     fn find_arrivals(&self, known: &KnownTables, now: &Observation) -> Option<Gap> {
         let altered = &now.publication.as_ref()?.altered_since_creation;
         let is_accounted_for = |name: &TableName| {
-            let mut excluded = self.outboxes.excluded.iter();
-            excluded.any(|exclusion| exclusion.table == *name)
+            self.outboxes.is_excluded(name)
                 || self
                     .gaps()
                     .any(|gap| gap.backfill.is_some() && gap.covers(name))
@@ -353,6 +357,6 @@ impl Tracker {
     }
 }
 
-fn describe_exclusion(tables: &[String]) -> String {
+pub(super) fn describe_exclusion(tables: &[String]) -> String {
     format!("the events of {} bypassed the stream", list_names(tables))
 }

@@ -41,6 +41,7 @@ impl Tracker {
     ) -> Vec<Gap> {
         let (unexplained, table_gaps) = self.check_entries(publication, now);
         let mut change_gap = self.change_gap(&unexplained, now, predates_slot);
+        let interruption_gap = self.interruption_gap(publication, change_gap.as_ref());
         self.fingerprint = Some(publication.fingerprint.clone());
         self.members = publication.members;
 
@@ -53,7 +54,8 @@ impl Tracker {
             gap.combine(other);
         }
 
-        let gaps = slot_gap.into_iter().chain(change_gap).chain(table_gaps);
+        let gaps = [slot_gap, change_gap, interruption_gap].into_iter();
+        let gaps = gaps.flatten().chain(table_gaps);
         gaps.map(|gap| self.open(gap, now)).collect()
     }
 

@@ -80,4 +80,11 @@ impl KnownSlotPosition {
             record.is_last = true;
         }
     }
+
+    /// Records that this process has not got the slot, which another relay may therefore be moving.
+    pub(super) fn disown(&mut self) {
+        if let Self::Own(record) = self {
+            *self = Self::Other(record.clone());
+        }
+    }
 }

@@ -6,7 +6,6 @@ use crate::relay::gaps::ledger::Gap;
 use crate::relay::gaps::wal::judgement::{
     KnownSlot, SlotJudgement, SlotReason, SuspicionLevel, judge_slot,
 };
-use crate::relay::gaps::wal::stored::Stored;
 use crate::relay::gaps::wal::streamed::Streamed;
 use crate::source::postgres::{Observation, ObservedSlot, SlotRecord};
 
@@ -21,16 +20,18 @@ impl Tracker {
         let judgement = self
             .known_slot(now)
             .map(|known| judge_slot(&known, slot, now));
-        let gap = judgement
-            .as_ref()
-            .and_then(|judgement| self.slot_gap(judgement, slot, is_takeover));
+        let gap = match &judgement {
+            Some(judgement) => self.slot_gap(judgement, slot, is_takeover),
+            None => self.gap_after_own_offset(now),
+        };
+        self.own_offset = None;
 
         let is_denied = self.ledger.is_read_only() && self.ledger.write_failure.is_some();
         if is_denied && judgement.is_none() && !self.settings.drops_slot {
             self.unjudged_start = Some(now.clone());
         }
 
-        self.begin_reading(slot, now);
+        self.begin_reading(now);
         match judgement {
             Some(judgement) => self.apply(judgement, now),
             None => self.streamed.resume(slot.confirmed),
@@ -58,6 +59,25 @@ impl Tracker {
         })
     }
 
+    /// Returns the gap of a slot that only the connector's own offset shows to have existed. The offset
+    /// has no mark, so the gap's start is unknown.
+    pub(in crate::relay::gaps::wal) fn gap_after_own_offset(
+        &self,
+        now: &Observation,
+    ) -> Option<Gap> {
+        let offset = self.own_offset?;
+        let position = now.slot.as_ref().map_or(now.log_end, |slot| slot.confirmed);
+
+        (now.slot.is_none() || position != offset).then(|| Gap {
+            cause: format!(
+                "replication slot {} was lost after {offset}, according to the connector's offset in Kafka",
+                self.settings.slot
+            ),
+            moved_to: Some(position.offset()),
+            ..Gap::default()
+        })
+    }
+
     /// Judges a start at which the store was denied, before a checkpoint replaces the evidence.
     pub(super) fn judge_earlier_start(&mut self) {
         let Some(stored) = self.ledger.stored() else {
@@ -78,6 +98,7 @@ impl Tracker {
             fork: None,
             mark: checkpoint.mark.clone(),
             stored_mark: None,
+            moved_back_from: stored.gaps.moved_back_from.map(Lsn::new),
             may_have_unrecorded_reader: self.may_have_unrecorded_reader(&start),
         };
         let judgement = judge_slot(&known, slot, &start);
@@ -99,8 +120,21 @@ impl Tracker {
             fork: self.fork(now),
             mark: self.mark_before(record.confirmed),
             stored_mark: self.stored_checkpoint().map(|checkpoint| &checkpoint.mark),
+            moved_back_from: self.find_move_back(now),
             may_have_unrecorded_reader: self.may_have_unrecorded_reader(now),
         })
+    }
+
+    /// Returns the position up to which a standby may have a slot that the present one has replaced.
+    fn find_move_back(&self, now: &Observation) -> Option<Lsn> {
+        if self.is_held {
+            return Some(now.log_end);
+        }
+        let stored = self
+            .ledger
+            .stored()
+            .and_then(|stored| stored.gaps.moved_back_from);
+        self.moved_back_from.max(stored.map(Lsn::new))
     }
 
     /// Returns the position at which the known timeline has ended, if it has.
@@ -170,21 +204,17 @@ impl Tracker {
     }
 
     /// Records what every start changes, whatever the judgement.
-    fn begin_reading(&mut self, slot: &ObservedSlot, now: &Observation) {
-        let position = slot.confirmed.offset();
-        let last_stop = self.ledger.stored().and_then(Stored::final_position);
-        let read_from = match last_stop {
-            Some((stop, _)) if stop.lsn == position => stop.read_from,
-            _ => position,
-        };
-        self.read_from.get_or_insert(read_from);
-
+    fn begin_reading(&mut self, now: &Observation) {
         let routing = self.settings.routing;
         if self.stored_routing().is_some_and(|old| old != routing) {
             self.rerouted_until = now.log_end.offset();
         }
         if self.fork(now).is_some() {
             self.timeline = None;
+        }
+
+        if self.is_held {
+            self.moved_back_from = Some(now.log_end);
         }
 
         self.poison_event = None;

@@ -1,6 +1,7 @@
 //! Tests of gap detection, with observations from a simulated server.
 
 mod outboxes;
+mod own_records;
 
 use super::*;
 use crate::source::postgres::{CatalogWrites, SlotReads, TableActivity, TimelineSwitch};
@@ -23,7 +24,6 @@ impl Server {
             next_xid: Xid(10),
             log_end: Lsn::new(1000),
             time: 0,
-            server_start: 0,
             recovery_end: None,
             timelines: Vec::new(),
             slot: Some(ObservedSlot {
@@ -391,13 +391,13 @@ fn publication_gap_starts_at_last_check_that_saw_the_outbox_published() {
     let mut server = Server::new(true);
     let mut process = server.run();
     let first_lost = server.now.next_xid.0;
-    process.is_unpublished = true;
+    process.set_unpublished(true);
     for _ in 0..4 {
         server.deliver();
         assert!(server.observe(&mut process, CHECK).is_empty());
     }
     server.republish_outbox();
-    process.is_unpublished = false;
+    process.set_unpublished(false);
     assert_eq!(server.observe(&mut process, CHECK), [false]);
     assert!(server.observe(&mut process, CHECK).is_empty());
     let gap = &server.stored.gaps.open[0];
@@ -473,10 +473,10 @@ fn change_is_definite_after_a_check_found_the_outbox_unpublished() {
     let mut server = Server::new(true);
     let mut process = server.run();
     server.alter_publication();
-    process.is_unpublished = true;
+    process.set_unpublished(true);
     server.observe(&mut process, CHECK);
     server.alter_publication();
-    process.is_unpublished = false;
+    process.set_unpublished(false);
     assert_eq!(server.observe(&mut process, CHECK), [false]);
     server.alter_publication();
     assert_eq!(server.observe(&mut process, CHECK), [true]);

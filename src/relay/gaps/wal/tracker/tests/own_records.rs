@@ -1,0 +1,169 @@
+//! What a process has seen or stored must neither hide a loss nor suggest one.
+
+use super::*;
+
+impl Server {
+    fn check_unpublished(&mut self, process: &mut Tracker) {
+        process.set_unpublished(true);
+        assert!(self.observe(process, CHECK).is_empty());
+        if process.due_interruption().is_some() {
+            let checkpoint = self.stored.gaps.checkpoint.as_mut().unwrap();
+            checkpoint.fingerprint.clone_from(&process.fingerprint);
+        }
+    }
+
+    /// Asserts that the only gap contains this transaction.
+    fn assert_gap_covers(&self, xid: u32) {
+        let [gap] = self.stored.gaps.open.as_slice() else {
+            panic!("{:?}", self.stored.gaps.open);
+        };
+        assert!(gap.since.may_precede(xid) && xid < gap.until_xid, "{gap:?}");
+    }
+}
+
+#[test]
+fn interruption_without_a_trace_in_the_catalog_opens_one_gap() {
+    for is_same_process in [true, false] {
+        let mut server = Server::new(true);
+        let mut first = server.run();
+        let lost = server.commit();
+        server.check_unpublished(&mut first);
+        first.on_disconnected(server.slot().confirmed);
+        server.set_holder(None);
+
+        first.set_unpublished(false);
+        let mut next = if is_same_process { first } else { process(2) };
+        assert_eq!(server.observe(&mut next, START), [false]);
+        assert!(server.observe(&mut next, START).is_empty());
+        server.assert_gap_covers(lost);
+    }
+}
+
+#[test]
+fn outbox_that_does_not_exist_for_a_while_is_no_interruption() {
+    let mut server = Server::new(true);
+    let mut process = server.run();
+    let tables = std::mem::take(&mut process.tables);
+    server.check_unpublished(&mut process);
+
+    process.tables = tables;
+    process.set_unpublished(false);
+    assert!(server.observe(&mut process, CHECK).is_empty());
+}
+
+#[test]
+fn reader_opens_the_gap_for_an_interruption_that_only_a_standby_saw() {
+    let mut server = Server::new(true);
+    let mut reader = server.run();
+    let lost = server.commit();
+    let mut standby = process(2);
+    server.check_unpublished(&mut standby);
+
+    assert_eq!(server.observe(&mut reader, CHECK), [false]);
+    server.assert_gap_covers(lost);
+
+    // The standby has not inspected again, which must not count as another interruption.
+    server.observe(&mut standby, CHECK);
+    assert_eq!(standby.due_interruption(), None);
+}
+
+#[test]
+fn single_outbox_that_is_excluded_only_during_a_pause_gets_a_gap() {
+    let mut server = Server::new(true);
+    let mut process = server.run();
+    process.on_disconnected(server.slot().confirmed);
+    server.set_holder(None);
+
+    let lost = server.commit();
+    process.outboxes.set_excluded(vec![Exclusion {
+        table: process.tables[0].1.clone(),
+        problem: String::new(),
+        is_publishable: false,
+    }]);
+    server.observe(&mut process, CHECK);
+    process.outboxes.set_excluded(Vec::new());
+
+    assert_eq!(server.observe(&mut process, START), [false]);
+    server.assert_gap_covers(lost);
+}
+
+#[test]
+fn process_that_has_not_got_the_slot_leaves_no_final_position() {
+    let mut server = Server::new(true);
+    let mut loser = server.run();
+    loser.on_disconnected(server.slot().confirmed);
+    server.set_holder(None);
+    server.observe(&mut loser, START);
+    loser.on_disconnected(Lsn::ZERO);
+    assert!(loser.final_checkpoint(&server.now).is_none());
+
+    server.deliver();
+    assert!(server.observe(&mut loser, TAKEOVER).is_empty());
+}
+
+#[test]
+fn final_position_no_longer_counts_once_another_process_has_started() {
+    let mut server = Server::new(true);
+    let mut first = server.run();
+    first.on_disconnected(server.slot().confirmed);
+    server.set_holder(None);
+
+    // The first one learns of the second only from its attempt to store the position.
+    server.observe(&mut process(2), START);
+    first.on_saved(server.stored.clone(), &[]);
+    server.deliver();
+
+    assert_eq!(server.observe(&mut first, START), [true]);
+}
+
+#[test]
+fn own_offset_opens_a_gap_only_without_a_record_and_for_another_position() {
+    for (has_record, offset, expected) in [(false, 500, 1), (false, 1000, 0), (true, 500, 0)] {
+        let mut server = Server::new(true);
+        if has_record {
+            let first = server.run();
+            server.stop(first);
+        }
+
+        let mut process = process(2);
+        process.own_offset = Some(Lsn::new(offset));
+        assert_eq!(server.observe(&mut process, START), vec![false; expected]);
+    }
+}
+
+#[test]
+fn slot_that_was_moved_back_is_trusted_after_a_failover_only_beyond_the_old_one() {
+    for (has_failed_over, has_caught_up, is_tentative) in [
+        (true, false, false),
+        (true, true, true),
+        (false, false, true),
+    ] {
+        let mut server = Server::new(true);
+        drop(server.run());
+        server.set_holder(None);
+        server.deliver();
+        server.stored.gaps.moved_back_from = Some(server.now.log_end.offset());
+
+        if has_caught_up {
+            server.deliver();
+        }
+        if has_failed_over {
+            server.fail_over();
+        }
+        assert_eq!(server.observe(&mut process(2), START), [is_tentative]);
+    }
+}
+
+#[test]
+fn mark_from_before_a_restore_hides_no_change_to_the_publication() {
+    let mut server = Server::new(true);
+    let copy = server.now.clone();
+    let first = server.run();
+    server.stop(first);
+
+    server.now = copy;
+    let lost = server.commit();
+    server.republish_outbox();
+    assert_eq!(server.observe(&mut process(2), START), [false]);
+    server.assert_gap_covers(lost);
+}
