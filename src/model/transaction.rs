@@ -16,7 +16,23 @@ impl Xid {
     /// The invalid transaction ID (`InvalidTransactionId`).
     pub const NONE: Self = Self(0);
 
-    /// Returns whether this transaction is `other` or began after it, allowing for wraparound.
+    /// How far beyond the next ID an ID may lie, and still count as new instead of very old.
+    pub(crate) const FUTURE_MARGIN: u32 = 1 << 20;
+
+    /// Returns the number of transactions from this one to `next`, the first unassigned ID. It
+    /// equals the server's result of `age_sql`, whose comment explains the limits.
+    pub(crate) fn age(self, next: Self) -> i64 {
+        let distance = next.0.wrapping_sub(self.0);
+        i64::from(distance.wrapping_add(Self::FUTURE_MARGIN)) - i64::from(Self::FUTURE_MARGIN)
+    }
+
+    /// Like [`Self::follows`], but right for IDs of any [age](Self::age), such as a row's `xmin`.
+    pub(crate) fn is_since(self, first: Self, next: Self) -> bool {
+        self.age(next) <= first.age(next)
+    }
+
+    /// Returns whether this transaction is `other` or began after it, allowing for wraparound. They
+    /// must be less than 2^31 apart, which a row's `xmin` need not be.
     pub(crate) const fn follows(self, other: Self) -> bool {
         self.0.wrapping_sub(other.0).cast_signed() >= 0
     }
@@ -66,6 +82,22 @@ pub struct Begin {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn age_is_right_beyond_half_of_the_ids() {
+        for next in [Xid(5), Xid(2_200_000_000), Xid(u32::MAX)] {
+            let ago = |count| Xid(next.0.wrapping_sub(count));
+            for age in [0, 1, 1_470_000_000, 2_200_000_000, 4_200_000_000] {
+                assert_eq!(ago(age).age(next), i64::from(age));
+                assert_eq!(ago(age).is_since(ago(10), next), age <= 10);
+                assert!(ago(age).is_since(ago(4_200_000_000), next));
+            }
+
+            let future = Xid(next.0.wrapping_add(7));
+            assert_eq!(future.age(next), -7);
+            assert!(future.is_since(next, next) && !ago(1).is_since(future, next));
+        }
+    }
 
     #[test]
     fn epoch_is_the_year_2000() {

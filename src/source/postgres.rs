@@ -7,6 +7,7 @@
 //! same connection and authentication code; tokio-postgres is given an already authenticated
 //! stream.
 
+mod age;
 mod connect;
 mod database;
 mod error;

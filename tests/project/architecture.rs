@@ -35,6 +35,18 @@ fn read_sources() -> Vec<(String, String)> {
     files.iter().map(read).collect()
 }
 
+/// The server's `age` takes a transaction for new once it is 2^31 transactions old.
+#[test]
+fn one_expression_computes_the_age_of_a_transaction() {
+    let call =
+        regex::Regex::new(r"(?i)pg_catalog\.age\(|[^.\w]age\([^()]*(xmin|xmax|xid|transaction)");
+    let call = call.expect("a valid pattern");
+
+    let sources = read_sources().into_iter();
+    let callers = sources.filter_map(|(file, text)| call.is_match(&text).then_some(file));
+    assert_eq!(Vec::from_iter(callers), ["source/postgres/age.rs"]);
+}
+
 #[test]
 fn only_ack_window_creates_confirmed_lsn() {
     let mut callers: Vec<String> = read_sources()

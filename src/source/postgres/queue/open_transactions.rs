@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use crate::source::poll::{Backlog, OpenTransaction, TableMapping, TransactionKind};
+use crate::source::postgres::age::age_sql;
 use crate::source::postgres::{Database, SourceError};
 
 const OPERATION: &str = "looking for long transactions";
@@ -16,11 +17,14 @@ const MIN_SKIPPED_ROWS: u64 = 5000;
 /// short one retains many versions.
 const CONFIRMATION_DELAY: Duration = Duration::from_secs(2);
 
-/// Selects the holders of the oldest transaction IDs and snapshots.
+/// Returns the query for the holders of the oldest transaction IDs and snapshots.
 ///
 /// A transaction ID in any database holds back every snapshot, so a snapshot is reported only if it
 /// is older than all of them. VACUUM holds back nothing, and `catalog_xmin` only the catalogs.
-const HOLDERS_QUERY: &str = "
+fn holders_query() -> String {
+    let age = age_sql("horizon");
+    format!(
+        "
 WITH sessions AS (
     SELECT *, pg_catalog.format('SELECT pg_terminate_backend(%s)', pid) AS ending FROM pg_catalog.pg_stat_activity
     WHERE usesysid IS NOT NULL AND pid NOT IN (SELECT pid FROM pg_catalog.pg_stat_progress_vacuum)),
@@ -39,13 +43,15 @@ readers (kind, horizon, pid, name, role, application, database, since, ending) A
            CASE WHEN NOT active THEN pg_catalog.format('SELECT pg_drop_replication_slot(%L)', slot_name) END
     FROM pg_catalog.pg_replication_slots),
 holders AS (
-    SELECT *, pg_catalog.age(horizon)::bigint AS age FROM writers
+    SELECT *, {age} AS age FROM writers
   UNION ALL
-    SELECT *, pg_catalog.age(horizon) FROM readers
-    WHERE pg_catalog.age(horizon) > (SELECT coalesce(max(pg_catalog.age(horizon)), 0) FROM writers))
+    SELECT *, {age} FROM readers
+    WHERE {age} > (SELECT coalesce(max({age}), 0) FROM writers))
 SELECT kind, horizon::text, pid, name, role::text, nullif(application, ''), database::text,
        extract(epoch FROM clock_timestamp() - since)::bigint, age, ending
-FROM holders WHERE age * 2 > (SELECT max(age) FROM holders) ORDER BY age DESC, pid";
+FROM holders WHERE age * 2 > (SELECT max(age) FROM holders) ORDER BY age DESC, pid"
+    )
+}
 
 impl Database {
     /// Returns whether the server allows two-phase commits.
@@ -58,7 +64,7 @@ impl Database {
     }
 }
 
-/// A row of [`HOLDERS_QUERY`].
+/// A row of [`holders_query`].
 struct Holder(tokio_postgres::Row);
 
 impl Holder {
@@ -118,7 +124,7 @@ pub(in crate::source::postgres) async fn open_transactions(
 }
 
 async fn oldest_holders(database: &Database) -> Result<Vec<Holder>, SourceError> {
-    let rows = database.query(OPERATION, HOLDERS_QUERY, &[]).await?;
+    let rows = database.query(OPERATION, &holders_query(), &[]).await?;
     Ok(rows.into_iter().map(Holder).collect())
 }
 

@@ -6,6 +6,7 @@ use super::byte_limit::{ByteLimit, LimitedQuery};
 use super::dialect::array_literal;
 use crate::source::poll::numbered::{QueryResult, RowCollector, RowQuery};
 use crate::source::poll::{Batch, Cursor, HeldRows, ReadRequest, Share, TableMapping};
+use crate::source::postgres::age::age_sql;
 use crate::source::postgres::{Database, SourceError};
 use crate::source::table::StoredRow;
 
@@ -146,9 +147,10 @@ impl TableMapping {
             true => "SET LOCAL enable_sort = off;",
             false => "",
         };
-        // `age` adds the transactions that have started since the last one completed.
+        // The age adds the transactions that have started since the last one completed.
+        let age = age_sql("x::xid");
         let sql = format!(
-            "SELECT s, x::text::bigint + greatest(pg_catalog.age(x::xid), 0), ({})::int
+            "SELECT s, x::text::bigint + greatest({age}, 0), ({})::int
              FROM pg_catalog.pg_current_snapshot() s, pg_catalog.pg_snapshot_xmax(s) x;
              {prefer_index} {}",
             self.numbering,

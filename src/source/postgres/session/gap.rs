@@ -4,6 +4,7 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::publication::{execute_publication_change, wrap_in_do_block};
 use crate::model::{RelationId, Xid};
+use crate::source::postgres::age::age_sql;
 use crate::source::postgres::{Database, DeliveredRows, RowCondition, SourceError, SourceOptions};
 
 /// Expands `$1` to the tables and their partitions.
@@ -66,6 +67,8 @@ END",
         tables: &[RelationId],
         before: Xid,
     ) -> Result<Option<String>, SourceError> {
+        let writer_age = age_sql("x.transactionid");
+        let limit_age = age_sql("$2::text::xid");
         let sql = format!(
             "{PARTITIONS}, locks AS MATERIALIZED (SELECT * FROM pg_catalog.pg_locks)
              SELECT x.transactionid::text || CASE WHEN x.pid IS NULL THEN ' (prepared)'
@@ -75,7 +78,7 @@ END",
                          AND x.mode = 'ExclusiveLock'
              WHERE t.mode = 'RowExclusiveLock'
                AND t.database = (SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database())
-               AND pg_catalog.age(x.transactionid) > pg_catalog.age($2::text::xid)
+               AND {writer_age} > {limit_age}
              LIMIT 1"
         );
         let (tables, before) = (oids(tables), before.0.to_string());
@@ -137,7 +140,11 @@ pub(crate) fn not_written_by(xid: u32) -> RowCondition {
 }
 
 /// Returns the condition for rows that were written by a transaction older than `xid`.
+///
+/// An ID that looks 2^31 transactions old may instead be ahead of a restored server. It excludes no
+/// row, because an audit must not miss any.
 pub(crate) fn written_before(xid: Xid) -> RowCondition {
-    let condition = format!("NOT ({})", xid.written_since_condition());
+    let since = xid.written_since_condition();
+    let condition = format!("NOT ({since} AND {} < 2147483648)", xid.age_sql());
     RowCondition::Delivered(DeliveredRows(condition))
 }

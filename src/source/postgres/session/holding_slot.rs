@@ -4,6 +4,7 @@ use super::gap::oids;
 use super::slot_conversion::find_original_slot;
 use crate::model::{RelationId, Xid};
 use crate::source::advisory::QueryError;
+use crate::source::postgres::age::age_sql;
 use crate::source::postgres::{Database, SlotFacts, SourceError, SourceOptions};
 
 /// What a first start depends on, besides the slot, the publication and the tables.
@@ -30,9 +31,15 @@ JOIN pg_catalog.pg_depend t ON t.classid = m.classid AND t.objid = m.objid
 JOIN pg_catalog.pg_namespace n ON t.refclassid = 'pg_catalog.pg_namespace'::regclass AND n.oid = t.refobjid
 WHERE p.pubname = $1";
 
+/// Returns the query for whether tables were created since a transaction.
+///
 /// The dependency of a table's row type is written once, when the table is created. The type itself is
 /// written again if the table gets another name or schema. A table that was unlogged has a new file.
-const CREATED_SINCE_QUERY: &str = "
+fn created_since_query() -> String {
+    let table_age = age_sql("created.xmin");
+    let limit_age = age_sql("$2::text::xid");
+    format!(
+        "
 SELECT count(*) = pg_catalog.cardinality($1::oid[])
 FROM pg_catalog.pg_class c
 JOIN pg_catalog.pg_type t ON t.oid = c.reltype
@@ -40,7 +47,9 @@ JOIN pg_catalog.pg_depend created ON created.classid = 'pg_catalog.pg_type'::reg
      AND created.refclassid = 'pg_catalog.pg_class'::regclass
 WHERE c.oid = ANY ($1) AND c.relkind = 'r' AND c.relfilenode = c.oid
   AND t.xmin = created.xmin AND t.cmin = created.cmin
-  AND pg_catalog.age(created.xmin) BETWEEN 0 AND pg_catalog.age($2::text::xid)";
+  AND {table_age} BETWEEN 0 AND {limit_age}"
+    )
+}
 
 impl Database {
     /// Looks up the related slots and the published schemas.
@@ -93,7 +102,7 @@ impl Database {
         let tables = oids(tables);
         let first = first.0.to_string();
         let row = self
-            .query_one(OPERATION, CREATED_SINCE_QUERY, &[&tables, &first])
+            .query_one(OPERATION, &created_since_query(), &[&tables, &first])
             .await?;
         Ok(row.get(0))
     }

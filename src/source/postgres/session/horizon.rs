@@ -3,6 +3,7 @@
 use postgres_protocol::escape::escape_identifier;
 
 use crate::model::{Lsn, SlotName};
+use crate::source::postgres::age::age_sql;
 use crate::source::postgres::stream::pgoutput::Xid;
 use crate::source::postgres::stream::session_settings;
 use crate::source::postgres::{Database, OutboxFacts, SourceError, SourceOptions};
@@ -30,6 +31,9 @@ pub struct Horizon {
 /// `catalog_xmin` is unreliable without the slot marker. The slot of `peek --follow` must not suppress it.
 fn horizon_query() -> String {
     let follower_prefix = SlotName::FOLLOWER_PREFIX;
+    let part_age = age_sql("parts.made_by");
+    let mark_age = age_sql("mark.made_by");
+    let slot_age = age_sql("catalog_xmin");
     format!(
         "
 WITH publication AS (SELECT oid, xmin FROM pg_catalog.pg_publication WHERE pubname = $1),
@@ -45,9 +49,9 @@ WITH publication AS (SELECT oid, xmin FROM pg_catalog.pg_publication WHERE pubna
      slots AS (SELECT slot_name = $2 AS is_ours, catalog_xmin FROM pg_catalog.pg_replication_slots
                WHERE catalog_xmin IS NOT NULL AND slot_name !~ '^{follower_prefix}'),
      since AS (
-        SELECT (SELECT bool_or(pg_catalog.age(parts.made_by) < pg_catalog.age(mark.made_by))
+        SELECT (SELECT bool_or({part_age} < {mark_age})
                 FROM parts, mark) AS mark,
-               (SELECT bool_or(pg_catalog.age(made_by) <= pg_catalog.age(catalog_xmin))
+               (SELECT bool_or({part_age} <= {slot_age})
                 FROM parts, slots WHERE is_ours) AS slot)
 SELECT pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::text,
        pg_catalog.pg_current_wal_insert_lsn()::text,
@@ -155,9 +159,6 @@ impl Xid {
     /// Returns the condition for rows written by this transaction or a later one. Transaction ids
     /// wrap around, so only their ages can be compared.
     pub(crate) fn written_since_condition(self) -> String {
-        format!(
-            "pg_catalog.age(xmin) <= pg_catalog.age('{}'::pg_catalog.xid)",
-            self.0
-        )
+        format!("{} <= {}", age_sql("xmin"), self.age_sql())
     }
 }

@@ -7,6 +7,7 @@ use super::catalog_writes::CatalogWrites;
 use super::inspect::is_relay;
 use super::slot_record::slot_reads_sql;
 use crate::model::{Lsn, RelationId, Xid};
+use crate::source::postgres::age::age_sql;
 use crate::source::postgres::database::{array_text, only_row};
 use crate::source::postgres::{Database, SlotReads, SourceError, SourceOptions, TimelineSwitch};
 
@@ -143,7 +144,7 @@ WITH RECURSIVE
       JOIN pg_catalog.pg_depend created ON created.classid = 'pg_catalog.pg_type'::regclass AND created.objid = reltype
            AND NOT created.xmin = moved.xmin)
 SELECT pg_catalog.pg_snapshot_xmin(snapshot)::text::bigint,
-       pg_catalog.pg_snapshot_xmax(snapshot)::text::bigint + pg_catalog.age(pg_catalog.pg_snapshot_xmax(snapshot)::xid),
+       pg_catalog.pg_snapshot_xmax(snapshot)::text::bigint + {snapshot_age},
        pg_catalog.pg_current_wal_insert_lsn(),
        (extract(epoch FROM now()) * 1000)::bigint,
        pg_catalog.pg_last_wal_replay_lsn(),
@@ -164,7 +165,7 @@ SELECT pg_catalog.pg_snapshot_xmin(snapshot)::text::bigint,
                 SELECT rel::bigint FROM family JOIN pg_catalog.pg_type t ON t.oid = reltype
                 JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
                 JOIN pg_catalog.pg_depend d ON d.classid = 'pg_catalog.pg_type'::regclass AND d.objid = reltype
-                WHERE rel = outbox AND (NOT t.xmin = d.xmin OR pg_catalog.age(n.xmin) BETWEEN 0 AND pg_catalog.age(d.xmin)::bigint - 1)),
+                WHERE rel = outbox AND (NOT t.xmin = d.xmin OR {schema_age} < {table_age})),
             'fingerprint', jsonb_build_object(
                 'publication', ARRAY[oid::bigint, xmin::text::bigint], 'owner', pubowner::bigint,
                 'entries', (SELECT pg_catalog.hashtextextended(
@@ -189,7 +190,14 @@ impl Database {
         tables: &[RelationId],
     ) -> Result<Observation, SourceError> {
         const OPERATION: &str = "checking the slot and the publication for gaps";
-        let sql = QUERY.replace("{reads}", &slot_reads_sql("$2::text"));
+        let sql = QUERY
+            .replace("{reads}", &slot_reads_sql("$2::text"))
+            .replace(
+                "{snapshot_age}",
+                &age_sql("pg_catalog.pg_snapshot_xmax(snapshot)::xid"),
+            )
+            .replace("{schema_age}", &age_sql("n.xmin"))
+            .replace("{table_age}", &age_sql("d.xmin"));
         let tables = array_text(tables.iter().map(|table| table.0));
         let values = [
             options.publication.as_str(),

@@ -7,6 +7,7 @@ use tokio_postgres::SimpleQueryRow;
 
 use super::gap::{PARTITIONS, oids};
 use crate::model::{RelationId, Xid};
+use crate::source::postgres::age::age_sql;
 use crate::source::postgres::{Database, SourceError};
 use crate::source::table::{DeliveredRows, RowCondition, Table};
 
@@ -38,7 +39,7 @@ pub(crate) struct PageSummary {
 }
 
 impl PageSummary {
-    pub(super) fn query(table: &Table, where_clause: &str, wanted: &str, Xid(end): Xid) -> String {
+    pub(super) fn query(table: &Table, where_clause: &str, wanted: &str, end: Xid) -> String {
         let columns = table
             .relation
             .columns
@@ -47,9 +48,12 @@ impl PageSummary {
         let size: String = columns
             .map(|name| format!(" + coalesce(pg_catalog.pg_column_size({name}), 0)"))
             .collect();
+
+        let row_age = age_sql("xmin");
+        let end_age = end.age_sql();
         format!(
             "SELECT {PAGE_NUMBER},
-                    min((pg_catalog.age(xmin)::int8 - pg_catalog.age('{end}'::pg_catalog.xid) - 1) & 4294967295),
+                    min(({row_age} - {end_age} - 1) & 4294967295),
                     count(*) FILTER (WHERE {wanted}), count(*) FILTER (WHERE ({wanted}) IS NOT TRUE),
                     coalesce(sum(0::int8{size}) FILTER (WHERE {wanted}), 0)
              FROM {}{where_clause} GROUP BY 1",

@@ -2,6 +2,7 @@
 
 use super::temporary_copy::TemporaryCopy;
 use crate::model::Lsn;
+use crate::source::postgres::age::age_sql;
 use crate::source::postgres::{Database, SourceError, SourceOptions};
 
 impl Database {
@@ -18,20 +19,19 @@ impl Database {
         options: &SourceOptions,
     ) -> Result<Option<Lsn>, SourceError> {
         const OPERATION: &str = "looking up the WAL position at which the publication was created";
+        // ALTER PUBLICATION rewrites the publication's row, but not the rows for its tables.
+        let age = age_sql("made_by");
+        let sql = format!(
+            "WITH publication AS (SELECT oid, xmin FROM pg_catalog.pg_publication WHERE pubname = $1)
+             SELECT made_by::text FROM (
+                 SELECT xmin AS made_by FROM publication
+               UNION ALL
+                 SELECT d.xmin FROM publication p JOIN pg_catalog.pg_depend d
+                     ON d.refclassid = 'pg_catalog.pg_publication'::regclass AND d.refobjid = p.oid
+             ) AS parts ORDER BY {age} DESC LIMIT 1"
+        );
         let creating_xid = self
-            .query(
-                OPERATION,
-                // ALTER PUBLICATION rewrites the publication's row, but not the rows for its
-                // tables.
-                "WITH publication AS (SELECT oid, xmin FROM pg_catalog.pg_publication WHERE pubname = $1)
-                 SELECT made_by::text FROM (
-                     SELECT xmin AS made_by FROM publication
-                   UNION ALL
-                     SELECT d.xmin FROM publication p JOIN pg_catalog.pg_depend d
-                         ON d.refclassid = 'pg_catalog.pg_publication'::regclass AND d.refobjid = p.oid
-                 ) AS parts ORDER BY pg_catalog.age(made_by) DESC LIMIT 1",
-                &[&options.publication.as_str()],
-            )
+            .query(OPERATION, &sql, &[&options.publication.as_str()])
             .await?;
         let Some(creating_xid) = creating_xid.first() else {
             return Ok(None);

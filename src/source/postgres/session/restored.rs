@@ -3,6 +3,7 @@
 //! A restore creates a table, loads it in one transaction, and only then adds its primary key. An
 //! application can write in between, so the load is the largest transaction before the key.
 
+use crate::source::postgres::age::age_sql;
 use crate::source::postgres::{Database, DeliveredRows, RowCondition, SourceError};
 use crate::source::table::Table;
 
@@ -34,8 +35,10 @@ impl Database {
             return Ok(None);
         };
         let (xid, command): (&str, &str) = (key.get(0), key.get(1));
+        let row_age = age_sql("xmin");
+        let key_age = age_sql(&format!("'{xid}'::pg_catalog.xid"));
         let precedes_key = format!(
-            "(pg_catalog.age(xmin) > pg_catalog.age('{xid}'::pg_catalog.xid)
+            "({row_age} > {key_age}
               OR xmin::text = '{xid}' AND cmin::text::bigint < {command})"
         );
         // Each partition is loaded by itself.

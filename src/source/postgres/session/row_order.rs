@@ -7,6 +7,7 @@ use postgres_protocol::escape::escape_identifier;
 use super::gap::oids;
 use super::rows::RowReader;
 use crate::model::RelationId;
+use crate::source::postgres::age::age_sql;
 use crate::source::postgres::{Database, SourceError};
 use crate::source::table::{DeliveredRows, RowCondition, RowSelection, Table};
 
@@ -58,9 +59,7 @@ impl OrderFacts {
 pub(super) fn sort_expression(name: &str) -> String {
     match name {
         OrderFacts::COMMIT => COMMIT_TIME.to_owned(),
-        // A frozen row keeps its id, and its age turns negative after 2^31 transactions. As an
-        // unsigned number, the age is correct for 2^32.
-        OrderFacts::TRANSACTION => "pg_catalog.age(xmin)::int8 & 4294967295 DESC".to_owned(),
+        OrderFacts::TRANSACTION => format!("{} DESC", age_sql("xmin")),
         OrderFacts::STATEMENT => "cmin::text::int8".to_owned(),
         column => escape_identifier(column),
     }

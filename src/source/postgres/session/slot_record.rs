@@ -5,6 +5,7 @@ use std::time::Duration;
 use postgres_protocol::escape::escape_literal;
 
 use crate::model::{Lsn, SlotName};
+use crate::source::postgres::age::age_sql;
 use crate::source::postgres::session::inspect::slot_mark;
 use crate::source::postgres::session::publication::{
     execute_publication_change, ignore_deferrable_error, publication_lock_sql, wrap_in_do_block,
@@ -127,19 +128,27 @@ pub(super) fn slot_reads_sql(slot: &str) -> String {
     )
 }
 
-/// Detects a recreated slot when there is no position record. It relies on the marker, which is
+/// Returns the query that detects a recreated slot when there is no position record.
+///
+/// It relies on the marker, which is
 /// written only after a slot exists. A slot whose read statistics were lost in a crash also looks
 /// recreated until the next clean start, and a slot synchronised to a standby always does.
-const IS_RECREATED_QUERY: &str = "
+fn recreated_slot_query() -> String {
+    let marker_age = age_sql("m.xmin");
+    let slot_age = age_sql("s.catalog_xmin");
+    format!(
+        "
 SELECT coalesce(bool_and(
-    pg_catalog.age(m.xmin) > pg_catalog.age(s.catalog_xmin)
+    {marker_age} > {slot_age}
     AND coalesce((SELECT total_txns FROM pg_catalog.pg_stat_replication_slots r WHERE r.slot_name = s.slot_name), 0) = 0
     AND coalesce(to_jsonb(s) ->> 'synced', 'false') = 'false'
     AND (a.stats_reset < pg_catalog.pg_postmaster_start_time()
          OR (to_jsonb(s) ->> 'inactive_since')::timestamptz > a.stats_reset + interval '1 minute')), false)
 FROM pg_catalog.pg_replication_slots s, pg_catalog.pg_stat_archiver a, pg_catalog.pg_publication p
 JOIN pg_catalog.pg_description m ON m.classoid = 'pg_catalog.pg_publication'::regclass AND m.objoid = p.oid
-WHERE s.slot_name = $1 AND NOT s.active AND p.pubname = $2";
+WHERE s.slot_name = $1 AND NOT s.active AND p.pubname = $2"
+    )
+}
 
 impl Database {
     /// Returns whether the slot appears to be newer than its marker, and has never been read.
@@ -157,7 +166,7 @@ impl Database {
         let slot = options.slot.as_str();
         let publication = options.publication.as_str();
         let row = self
-            .query_one(OPERATION, IS_RECREATED_QUERY, &[&slot, &publication])
+            .query_one(OPERATION, &recreated_slot_query(), &[&slot, &publication])
             .await?;
         Ok(row.get(0))
     }

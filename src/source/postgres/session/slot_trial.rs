@@ -15,6 +15,7 @@ use tokio_postgres::types::{PgLsn, ToSql};
 
 use super::temporary_copy::TemporaryCopy;
 use crate::model::SlotName;
+use crate::source::postgres::age::age_sql;
 use crate::source::postgres::{Database, OutboxFacts, Server, SourceError, SourceOptions};
 
 const OPERATION: &str = "reading a temporary copy of the replication slot";
@@ -43,16 +44,23 @@ SELECT count(*), coalesce(array_agg(lsn) FILTER (WHERE split_part(data, ': INSER
       AND split_part(data, ': INSERT:', 1) NOT IN (SELECT unnest($6::text[])))), '{}')
 FROM pg_catalog.pg_logical_slot_get_changes($1::text::name, $2, 50000)";
 
-/// The tables that are unaltered since before a slot's oldest change, as `test_decoding` names them.
-/// The age of a frozen row can be negative.
-const UNALTERED_TABLES_QUERY: &str = "
-SELECT coalesce(array_agg(format('table %I.%I', n.nspname, c.relname)), '{}')
+/// Returns the query for the tables that are unaltered since before a slot's oldest change, as
+/// `test_decoding` names them.
+fn unaltered_tables_query() -> String {
+    let table_age = age_sql("c.xmin");
+    let schema_age = age_sql("n.xmin");
+    let slot_age = age_sql("s.catalog_xmin");
+    format!(
+        "
+SELECT coalesce(array_agg(format('table %I.%I', n.nspname, c.relname)), '{{}}')
 FROM pg_catalog.pg_class c
 JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 JOIN pg_catalog.pg_replication_slots s ON s.slot_name = $1
 WHERE c.relkind IN ('r', 'm')
-  AND pg_catalog.age(c.xmin) NOT BETWEEN 0 AND pg_catalog.age(s.catalog_xmin)
-  AND pg_catalog.age(n.xmin) NOT BETWEEN 0 AND pg_catalog.age(s.catalog_xmin)";
+  AND {table_age} > {slot_age}
+  AND {schema_age} > {slot_age}"
+    )
+}
 
 /// What pgoutput makes of the WAL after a slot's position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -181,7 +189,7 @@ impl<'o> SlotTrial<'o> {
         // Consuming the copy moves its `catalog_xmin`, so this comes first.
         let unaltered: Vec<String> = self
             .session
-            .query_one(OPERATION, UNALTERED_TABLES_QUERY, &[&copy])
+            .query_one(OPERATION, &unaltered_tables_query(), &[&copy])
             .await?
             .get(0);
 

@@ -4,6 +4,7 @@ use postgres_protocol::escape::escape_literal;
 
 use super::published_tables::published_tables;
 use crate::model::{SlotName, TableName};
+use crate::source::postgres::age::age_sql;
 use crate::source::postgres::{
     Database, DeliveredRows, RowCondition, SourceError, SourceOptions, quoted,
 };
@@ -166,6 +167,8 @@ impl PublicationFacts {
     ) -> Result<Option<Self>, SourceError> {
         const OPERATION: &str = "looking up the publication";
         let follower_prefix = SlotName::FOLLOWER_PREFIX;
+        let publication_age = age_sql("p.xmin");
+        let slot_age = age_sql("s.catalog_xmin");
         // A transaction older than the slot's catalog_xmin is visible to every snapshot
         // that the slot can need. If other slots exist, a new slot inherits the oldest
         // catalog_xmin (`GetOldestSafeDecodingTransactionId`), so a newer transaction is
@@ -175,7 +178,7 @@ impl PublicationFacts {
                     coalesce(pg_catalog.pg_has_role(r.oid, p.pubowner, 'USAGE'), false),
                     (SELECT description FROM pg_catalog.pg_description WHERE objoid = p.oid AND classoid = p.tableoid),
                     (SELECT CASE
-                         WHEN pg_catalog.age(p.xmin) > pg_catalog.age(s.catalog_xmin) THEN true
+                         WHEN {publication_age} > {slot_age} THEN true
                          WHEN NOT EXISTS (SELECT FROM pg_catalog.pg_replication_slots other
                                           WHERE other.slot_name <> s.slot_name AND other.catalog_xmin IS NOT NULL
                                             AND other.slot_name !~ '^{follower_prefix}') THEN false

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer};
 
 use crate::model::{Lsn, SlotName, SlotView, WalStatus};
+use crate::source::postgres::age::age_sql;
 use crate::source::postgres::pgoutput::Xid;
 use crate::source::postgres::session::takeover::standby_lock_key;
 use crate::source::postgres::{APPLICATION_NAME, Database, SourceError};
@@ -181,36 +182,41 @@ impl Database {
     /// Fails if the catalog cannot be read.
     pub async fn slot_facts(&self, slot: &SlotName) -> Result<Option<SlotFacts>, SourceError> {
         const OPERATION: &str = "looking up the replication slot";
+        let xmin_age = age_sql("s.catalog_xmin");
+        let sql = format!(
+            "SELECT (to_jsonb(s) || jsonb_build_object(
+                        'here', pg_catalog.current_database(),
+                        'catalog_xmin_age', {xmin_age},
+                        'inactive_seconds', extract(epoch FROM
+                            now() - (to_jsonb(s) ->> 'inactive_since')::timestamptz),
+                        'server_lsn', CASE WHEN pg_catalog.pg_is_in_recovery()
+                            THEN pg_catalog.pg_last_wal_replay_lsn()
+                            ELSE pg_catalog.pg_current_wal_flush_lsn() END,
+                        'holder', CASE WHEN s.active_pid IS NOT NULL THEN jsonb_build_object(
+                            'pid', s.active_pid, 'application', a.application_name,
+                            'role', a.usename, 'client', a.client_addr,
+                            'sent_lsn', r.sent_lsn) END,
+                        'wal_limit', CASE WHEN pg_catalog.current_setting('max_slot_wal_keep_size') <> '-1'
+                            THEN greatest(
+                                pg_catalog.pg_size_bytes(pg_catalog.current_setting('max_slot_wal_keep_size')),
+                                pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_keep_size'))) END,
+                        'standbys', coalesce((
+                            SELECT jsonb_agg(host(w.client_addr) ORDER BY w.backend_start)
+                            FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_stat_activity w USING (pid)
+                            WHERE l.locktype = 'advisory' AND l.objsubid = 1 AND w.datid = l.database
+                              AND w.datname = pg_catalog.current_database()
+                              AND (l.classid::bigint << 32) | l.objid::bigint
+                                = pg_catalog.hashtextextended($2, 0)), '[]')))::text
+             FROM pg_catalog.pg_replication_slots s
+             LEFT JOIN pg_catalog.pg_stat_activity a ON a.pid = s.active_pid
+             LEFT JOIN pg_catalog.pg_stat_replication r ON r.pid = s.active_pid
+             WHERE s.slot_name = $1"
+        );
+
         let rows = self
             .query_repeated(
                 OPERATION,
-                "SELECT (to_jsonb(s) || jsonb_build_object(
-                            'here', pg_catalog.current_database(),
-                            'catalog_xmin_age', age(s.catalog_xmin),
-                            'inactive_seconds', extract(epoch FROM
-                                now() - (to_jsonb(s) ->> 'inactive_since')::timestamptz),
-                            'server_lsn', CASE WHEN pg_catalog.pg_is_in_recovery()
-                                THEN pg_catalog.pg_last_wal_replay_lsn()
-                                ELSE pg_catalog.pg_current_wal_flush_lsn() END,
-                            'holder', CASE WHEN s.active_pid IS NOT NULL THEN jsonb_build_object(
-                                'pid', s.active_pid, 'application', a.application_name,
-                                'role', a.usename, 'client', a.client_addr,
-                                'sent_lsn', r.sent_lsn) END,
-                            'wal_limit', CASE WHEN pg_catalog.current_setting('max_slot_wal_keep_size') <> '-1'
-                                THEN greatest(
-                                    pg_catalog.pg_size_bytes(pg_catalog.current_setting('max_slot_wal_keep_size')),
-                                    pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_keep_size'))) END,
-                            'standbys', coalesce((
-                                SELECT jsonb_agg(host(w.client_addr) ORDER BY w.backend_start)
-                                FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_stat_activity w USING (pid)
-                                WHERE l.locktype = 'advisory' AND l.objsubid = 1 AND w.datid = l.database
-                                  AND w.datname = pg_catalog.current_database()
-                                  AND (l.classid::bigint << 32) | l.objid::bigint
-                                    = pg_catalog.hashtextextended($2, 0)), '[]')))::text
-                 FROM pg_catalog.pg_replication_slots s
-                 LEFT JOIN pg_catalog.pg_stat_activity a ON a.pid = s.active_pid
-                 LEFT JOIN pg_catalog.pg_stat_replication r ON r.pid = s.active_pid
-                 WHERE s.slot_name = $1",
+                &sql,
                 &[Some(slot.as_str()), Some(standby_lock_key(slot).as_str())],
             )
             .await?;

@@ -5,10 +5,11 @@
 use std::collections::HashMap;
 
 use crate::model::{RelationId, SlotName, TableName, Xid};
+use crate::source::postgres::age::age_sql;
 use crate::source::postgres::{Database, SourceError};
 
 /// The number of transactions since a change. Larger values are older.
-pub(super) type Age = i32;
+pub(super) type Age = i64;
 
 /// The histories of several tables. All ages are measured from the same transaction.
 #[derive(Debug, Clone, Default)]
@@ -66,18 +67,27 @@ impl TableHistories {
     }
 }
 
-/// Reads table histories. A table's row type is rewritten when its name, schema or owner changes,
+/// Returns the query for table histories.
+///
+/// A table's row type is rewritten when its name, schema or owner changes,
 /// but not by routine commands such as TRUNCATE, GRANT or ADD COLUMN. A rename can be told apart
 /// because the type's dependency on the table is written only once, and an owner change also
 /// writes to `pg_shdepend`.
-const HISTORIES_QUERY: &str = "
-SELECT slot.horizon, coalesce(pg_catalog.age($3::text::xid), slot.horizon), c.oid, n.nspname::text, c.relname::text,
+fn histories_query() -> String {
+    let event_age = age_sql("$3::text::xid");
+    let type_age = age_sql("t.xmin");
+    let table_age = age_sql("c.xmin");
+    let schema_age = age_sql("n.xmin");
+    let slot_age = age_sql("catalog_xmin");
+    format!(
+        "
+SELECT slot.horizon, coalesce({event_age}, slot.horizon), c.oid, n.nspname::text, c.relname::text,
        ARRAY(SELECT a.attname::text FROM pg_catalog.pg_attribute a
              WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped),
        c.relkind = 'p',
        ARRAY(SELECT a.relid::oid FROM pg_catalog.pg_partition_ancestors(c.oid) AS a (relid) WHERE a.relid <> c.oid),
        (SELECT k.conname::text FROM pg_catalog.pg_constraint k WHERE k.conrelid = c.oid AND k.contype = 'p'),
-       pg_catalog.age(t.xmin),
+       {type_age},
        NOT EXISTS (SELECT FROM pg_catalog.pg_depend d
                    WHERE d.classid = 'pg_catalog.pg_type'::regclass AND d.objid = t.oid AND d.xmin = t.xmin
                      AND d.deptype = 'i')
@@ -85,11 +95,13 @@ SELECT slot.horizon, coalesce(pg_catalog.age($3::text::xid), slot.horizon), c.oi
                        JOIN pg_catalog.pg_database b ON b.oid = s.dbid AND b.datname = pg_catalog.current_database()
                        WHERE s.classid = 'pg_catalog.pg_class'::regclass AND s.objid = c.oid AND s.xmin = t.xmin
                          AND s.deptype = 'o'),
-       pg_catalog.age(c.xmin), pg_catalog.age(n.xmin)
-FROM (SELECT (SELECT pg_catalog.age(catalog_xmin) FROM pg_catalog.pg_replication_slots WHERE slot_name = $2) AS horizon) AS slot
+       {table_age}, {schema_age}
+FROM (SELECT (SELECT {slot_age} FROM pg_catalog.pg_replication_slots WHERE slot_name = $2) AS horizon) AS slot
 LEFT JOIN (pg_catalog.pg_class c
            JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-           JOIN pg_catalog.pg_type t ON t.oid = c.reltype) ON c.oid = ANY ($1)";
+           JOIN pg_catalog.pg_type t ON t.oid = c.reltype) ON c.oid = ANY ($1)"
+    )
+}
 
 impl Database {
     /// Reads the histories of these tables. `event` is the transaction of the row being classified.
@@ -104,15 +116,15 @@ impl Database {
         let event = event.map(|xid| xid.0.to_string());
         let operation = "checking whether a published table was the outbox";
         let rows = self
-            .query(operation, HISTORIES_QUERY, &[&ids, &slot.as_str(), &event])
+            .query(
+                operation,
+                &histories_query(),
+                &[&ids, &slot.as_str(), &event],
+            )
             .await?;
         let mut histories = TableHistories::default();
         for row in rows {
-            // Transaction ids wrap around, so a very old one can appear to be in the future.
-            let age = |index| {
-                let age: Option<Age> = row.get(index);
-                age.filter(|age| *age >= 0).unwrap_or(Age::MAX)
-            };
+            let age = |index| row.get::<_, Option<Age>>(index).unwrap_or(Age::MAX);
             (histories.horizon_age, histories.event_age) = (age(0), age(1));
             let Some(id) = row.get(2) else {
                 continue;
