@@ -133,7 +133,7 @@ pub(super) fn predates_slot(now: &Observation) -> bool {
 
     let entries = publication.entries.iter().map(|(_, xid)| *xid);
     let mut changes = entries.chain([publication.changed_by]);
-    !changes.any(|xid| Xid(xid).follows(oldest_needed))
+    !changes.any(|xid| Xid(xid).is_since(oldest_needed, now.next_xid))
 }
 
 /// Returns whether the configured publication yields as many waiting events as the former one.

@@ -52,6 +52,12 @@ impl GapBoundary {
     pub(crate) fn may_precede(&self, xid: u32) -> bool {
         self.xid.is_none_or(|first| Xid(xid).follows(Xid(first)))
     }
+
+    /// Returns whether a row with this `xmin`, which can be of any age, may be newer than the mark.
+    pub(crate) fn may_precede_row(&self, xmin: u32, next: Xid) -> bool {
+        self.xid
+            .is_none_or(|first| Xid(xmin).is_since(Xid(first), next))
+    }
 }
 
 /// A period in which events may have been written without reaching the stream.

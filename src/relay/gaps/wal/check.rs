@@ -104,7 +104,7 @@ impl Gaps {
                 now.timelines = self.read_timelines(database, &now, &state).await?;
             }
             if let Some(publication) = &mut now.publication {
-                let xids = self.tracker().changes_to_examine(publication);
+                let xids = self.tracker().changes_to_examine(publication, now.next_xid);
                 if !xids.is_empty() {
                     publication.writes = database.catalog_writes(&xids).await?;
                 }

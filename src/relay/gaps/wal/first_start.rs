@@ -136,7 +136,8 @@ impl Gaps {
         let now = database.observe(self.source(), &self.table_ids()).await?;
         let fingerprint = now.publication.map(|publication| {
             let changed_by = Xid(publication.changed_by);
-            let may_be_newer = oldest_needed.is_some_and(|xid| changed_by.follows(xid));
+            let may_be_newer =
+                oldest_needed.is_some_and(|xid| changed_by.is_since(xid, now.next_xid));
             if is_comment_lost && may_be_newer {
                 // It was probably replaced. No publication has this fingerprint, so a gap opens.
                 PublicationFingerprint::default()

@@ -6,6 +6,7 @@
 use std::collections::HashSet;
 
 use super::SuspicionLevel;
+use crate::model::Xid;
 use crate::relay::gaps::ledger::GapBoundary;
 use crate::source::postgres::{ObservedPublication, PublicationFingerprint};
 
@@ -49,15 +50,17 @@ pub(crate) fn judge_publication(
     since: &GapBoundary,
     now: &ObservedPublication,
     removed: u32,
+    next_xid: Xid,
 ) -> Option<PublicationChange> {
+    let is_recent = |xmin| since.may_precede_row(xmin, next_xid);
     let has_other_entries = known.is_none_or(|known| known.entries != now.fingerprint.entries);
     let entries = now.entries.iter().copied();
-    let new_entries = entries.filter(|(_, xid)| has_other_entries && since.may_precede(*xid));
+    let new_entries = entries.filter(|(_, xid)| has_other_entries && is_recent(*xid));
     let (mut tables, entry_xids): (Vec<u32>, HashSet<u32>) = new_entries.unzip();
 
     let changes = Changes {
         now,
-        is_row_changed: known.map_or(since.may_precede(now.changed_by), |known| {
+        is_row_changed: known.map_or(is_recent(now.changed_by), |known| {
             known.publication != now.fingerprint.publication
         }),
         is_created: is_created(known, now),

@@ -206,7 +206,7 @@ impl Tracker {
                 _ if previous.contains(entry) => false,
                 Some(table) if has_gap(table, xid) => false,
                 Some(table) if unstreamed.contains_key(*table) => {
-                    if since.may_precede(xid) {
+                    if since.may_precede_row(xid, now.next_xid) {
                         added.push(id);
                     }
                     false

@@ -1,7 +1,7 @@
 //! Applies the judgement of the publication.
 
 use super::Tracker;
-use crate::model::Lsn;
+use crate::model::{Lsn, Xid};
 use crate::relay::gaps::ledger::{Gap, GapBoundary};
 use crate::relay::gaps::wal::judgement::{
     PublicationChange, SuspicionLevel, judge_publication, long_changes,
@@ -13,10 +13,11 @@ impl Tracker {
     pub(in crate::relay::gaps::wal) fn changes_to_examine(
         &self,
         publication: &ObservedPublication,
+        next_xid: Xid,
     ) -> Vec<u32> {
         let is_changed = self.fingerprint.as_ref() != Some(&publication.fingerprint);
         let mark = self.passed.as_ref().filter(|_| is_changed);
-        let is_recent = |xid: &u32| mark.is_some_and(|mark| mark.may_precede(*xid));
+        let is_recent = |xid: &u32| mark.is_some_and(|mark| mark.may_precede_row(*xid, next_xid));
         long_changes(publication).filter(is_recent).collect()
     }
 
@@ -72,7 +73,9 @@ impl Tracker {
         }
 
         let removed = self.members.saturating_sub(publication.members);
-        let judge = |since: &GapBoundary| judge_publication(known, since, publication, removed);
+        let judge = |since: &GapBoundary| {
+            judge_publication(known, since, publication, removed, now.next_xid)
+        };
         let passed = self.passed.clone().unwrap_or_default();
         let change = judge(&passed)?;
 
