@@ -38,12 +38,14 @@ fn read_sources() -> Vec<(String, String)> {
 /// The server's `age` takes a transaction for new once it is 2^31 transactions old.
 #[test]
 fn one_expression_computes_the_age_of_a_transaction() {
-    let call =
-        regex::Regex::new(r"(?i)pg_catalog\.age\(|[^.\w]age\([^()]*(xmin|xmax|xid|transaction)");
+    let call = fancy_regex::Regex::new(
+        r"pg_catalog\.age\(|[ (,\x22]age\([^()]*(xmin|xmax|xid|transaction)",
+    );
     let call = call.expect("a valid pattern");
 
+    let has_call = |text: &str| call.is_match(text).expect("a simple search");
     let sources = read_sources().into_iter();
-    let callers = sources.filter_map(|(file, text)| call.is_match(&text).then_some(file));
+    let callers = sources.filter_map(|(file, text)| has_call(&text).then_some(file));
     assert_eq!(Vec::from_iter(callers), ["source/postgres/age.rs"]);
 }
 

@@ -201,6 +201,24 @@ impl DedicatedPostgres {
         self.restart(&[]);
     }
 
+    /// Restarts version 17 or 18 with this next transaction ID, after freezing all rows. The ID must
+    /// be a multiple of 2^20, and less than 2^31 ahead.
+    pub async fn skip_to_transaction(&self, xid: u32) {
+        let session = database::connect(self.port, "postgres").await;
+        database::execute(&session, "ALTER DATABASE template0 ALLOW_CONNECTIONS true").await;
+        let names = session
+            .query("SELECT datname::text FROM pg_database", &[])
+            .await;
+        for name in names.expect("list the databases") {
+            let session = database::connect(self.port, name.get(0)).await;
+            database::execute(&session, "VACUUM FREEZE").await;
+        }
+
+        let dir = self.dir.to_str().unwrap();
+        run_dev_script("postgres", &["set-xid", dir, &xid.to_string()]);
+        self.restart(&[]);
+    }
+
     /// Suspends the server and all its backends with SIGSTOP.
     pub fn suspend(&self) {
         self.signal_all("STOP");

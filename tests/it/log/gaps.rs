@@ -6,6 +6,7 @@ mod fixture;
 mod forecast;
 mod limits;
 mod migrations;
+mod old_server;
 mod repair;
 mod routine;
 mod stores;
