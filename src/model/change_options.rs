@@ -89,6 +89,23 @@ impl Operations {
         }
     }
 
+    /// Returns the SQL keywords of the operations, by which a guard tells events from other changes.
+    pub(crate) const fn keywords(self) -> &'static [&'static str] {
+        match (self.updates, self.deletes) {
+            (false, false) => &["INSERT"],
+            (true, false) => &["INSERT", "UPDATE"],
+            (false, true) => &["INSERT", "DELETE"],
+            (true, true) => &["INSERT", "UPDATE", "DELETE"],
+        }
+    }
+
+    /// Returns the types of pgoutput's messages for the operations, which are their initials.
+    pub(crate) fn message_types(self) -> impl Iterator<Item = char> {
+        self.keywords()
+            .iter()
+            .filter_map(|keyword| keyword.chars().next())
+    }
+
     /// Returns the value of a publication's `publish` parameter.
     pub(crate) const fn publish_list(self) -> &'static str {
         match (self.updates, self.deletes) {

@@ -8,7 +8,7 @@ use crate::config::PostgresSettings;
 use crate::driver::status::{SourceBacklog, Summary, UpgradeCheck, causes_of};
 use crate::driver::{CommandError, Output};
 use crate::model::finding::{Finding, Severity};
-use crate::model::{Cause, GapView, OldestEvent, SlotView};
+use crate::model::{Cause, GapView, OldestEvent, Operations, SlotView};
 use crate::relay::findings::SlotUse;
 use crate::relay::wal::findings::conversion::check_unfinished_conversion;
 use crate::relay::wal::findings::{
@@ -185,6 +185,8 @@ struct SlotStatus {
     #[serde(skip)]
     upgrade_note: Option<String>,
     #[serde(skip)]
+    wanted_operations: Operations,
+    #[serde(skip)]
     causes: Vec<Cause>,
     #[serde(skip)]
     backlog: SourceBacklog,
@@ -277,6 +279,7 @@ impl SlotStatus {
             unverified,
             causes,
             gaps_stored: gap_list.is_stored,
+            wanted_operations: config.source.wanted_operations(&facts.stream.tables),
             upgrade_note: state.stored.upgrade_note(&config.source.slot),
             backlog: SourceBacklog {
                 oldest,

@@ -2,6 +2,7 @@
 
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
+use crate::model::Operations;
 use crate::source::postgres::{
     SlotRecord, SourceOptions, slot_creation_sql, slot_mark, wrap_in_do_block,
 };
@@ -12,6 +13,7 @@ const PRESERVES_SLOTS: i32 = 170_000;
 /// Describes the steps for a slot that has no event up to the position `checked`.
 pub(super) fn describe_steps(
     source: &SourceOptions,
+    wanted: Operations,
     checked: &str,
     note: Option<&str>,
     version: i32,
@@ -42,7 +44,7 @@ SELECT pg_drop_replication_slot('{slot}');
 {create_slot}
 
 3. Start outboxd.",
-        preparation_sql(source, checked, note)
+        preparation_sql(source, wanted, checked, note)
     )
 }
 
@@ -50,7 +52,12 @@ SELECT pg_drop_replication_slot('{slot}');
 /// transactions without events. `pg_upgrade` refuses a slot that has any, even outboxd's last comment.
 ///
 /// It looks for further events before each of these two steps.
-fn preparation_sql(source: &SourceOptions, checked: &str, note: Option<&str>) -> String {
+fn preparation_sql(
+    source: &SourceOptions,
+    wanted: Operations,
+    checked: &str,
+    note: Option<&str>,
+) -> String {
     let slot = &source.slot;
     let name = source.publication.as_str();
     let comment = match note {
@@ -66,6 +73,10 @@ fn preparation_sql(source: &SourceOptions, checked: &str, note: Option<&str>) ->
         ),
     };
 
+    // The operations of an outbox that is created meanwhile are events too.
+    let wanted = wanted.union(source.tables.expected_operations());
+    let event_types = String::from_iter(wanted.message_types().map(|kind| format!("'{kind}', ")));
+
     wrap_in_do_block(&format!(
         r"DECLARE wal_end pg_lsn;
 BEGIN
@@ -73,7 +84,7 @@ BEGIN
     wal_end := pg_current_wal_flush_lsn();
     IF EXISTS (SELECT FROM pg_logical_slot_peek_binary_changes('{slot}', wal_end, NULL,
                  'proto_version', '1', 'publication_names', {names}, 'messages', 'true')
-               GROUP BY xid::text HAVING max(lsn) > '{checked}' AND bool_or(chr(get_byte(data, 0)) IN ('I', 'M'))) THEN
+               GROUP BY xid::text HAVING max(lsn) > '{checked}' AND bool_or(chr(get_byte(data, 0)) IN ({event_types}'M'))) THEN
       RAISE 'There have been further writes. Stop them, let outboxd catch up, and check again.';
     END IF;
     EXIT WHEN pass = 2;

@@ -1,6 +1,7 @@
 //! Without the router, commands, gaps and cleanup identify an event by its row's primary key.
 
 use serde_json::{Value, json};
+use tokio_postgres::error::SqlState;
 
 use super::gap_matrix::comment;
 use crate::guarantee::deployment::find_between;
@@ -205,6 +206,31 @@ async fn kill_is_quiet_but_unpublished_updates_leave_a_gap() {
         .run_command("audit", &repair)
         .assert_exit(1, &[doubt]);
     site.relay.list_gaps().assert_exit(1, &[&gap]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upgrade_statement_refuses_to_skip_an_update_or_a_delete() {
+    let mut site = Site::new().await;
+    site.start().await;
+    site.deliver("INSERT INTO outbox VALUES ('a', 1)").await;
+
+    for change in ["UPDATE outbox SET note = 'late'", "DELETE FROM outbox"] {
+        site.stop().await;
+        let status = site.relay.setup.run_command("status", &["--for-upgrade"]);
+        let mut paragraphs = status.stdout.split("\n\n");
+        let statement = paragraphs
+            .find(|text| text.starts_with("DO "))
+            .expect(&status.stdout);
+        site.wal.execute_as_application(change).await;
+
+        let session = site.wal.database.open_session().await;
+        let refusal = session.batch_execute(statement).await.expect_err(change);
+        assert_eq!(refusal.code(), Some(&SqlState::RAISE_EXCEPTION));
+
+        site.start().await;
+        site.wal.database.wait_for_confirmed_lsn().await;
+    }
+    assert_eq!(site.changes(), "c1 u1 d1 t1");
 }
 
 #[tokio::test(flavor = "multi_thread")]

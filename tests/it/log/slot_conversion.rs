@@ -7,6 +7,7 @@ use tokio_postgres::Client;
 
 use super::prerequisites::exceed_wal_keep_size;
 use super::recovery_slot::assert_only_failover_slot;
+use crate::guarantee::form::Form;
 use crate::support::database::{TestDatabase, execute};
 use crate::support::missing_events::run_as_printed;
 use crate::support::outboxd::{CommandOutput, Setup};
@@ -271,6 +272,36 @@ async fn event_under_a_former_table_name_delays_the_conversion() {
     migration.catch_up().await;
     migration.execute("INSERT INTO others VALUES (1)").await;
     migration.check().assert_exit(3, &[CAN_STOP]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unpublished_update_or_delete_delays_the_conversion_only_if_it_is_sent() {
+    let mut migration = Migration::without_slot(Services::shared()).await;
+    let row = "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
+        VALUES (gen_random_uuid(), 'claim', 'CLM-1', 'ClaimSubmitted', '{}')";
+    migration.execute(row).await;
+    migration.execute("CREATE PUBLICATION $PUBLICATION").await;
+    migration.create_slot("test_decoding").await;
+    migration
+        .setup
+        .connector
+        .retain(|key, _| !key.starts_with("transforms"));
+    Form::Envelope.configure(&mut migration.setup, &migration.database.name);
+    migration.setup.set("snapshot.mode", "no_data");
+
+    let publish = "ALTER PUBLICATION $PUBLICATION ADD TABLE outbox";
+    let update = format!("UPDATE outbox SET type = 'Changed'; {publish}");
+    migration.execute(&update).await;
+    migration.assert_not_ready(BEHIND).await;
+
+    migration.setup.set("skipped.operations", "u,t");
+    migration.check().assert_exit(3, &[CAN_STOP]);
+
+    let unpublish = "ALTER PUBLICATION $PUBLICATION DROP TABLE outbox";
+    migration
+        .execute(&format!("{unpublish}; DELETE FROM outbox; {publish}"))
+        .await;
+    migration.assert_not_ready(BEHIND).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

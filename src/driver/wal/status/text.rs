@@ -120,6 +120,7 @@ impl SlotStatus {
         if let Some(checked) = self.current_lsn.as_ref().filter(|_| self.ready_for_upgrade) {
             return upgrade::describe_steps(
                 source,
+                self.wanted_operations,
                 checked,
                 self.upgrade_note.as_deref(),
                 self.server_version,

@@ -30,18 +30,20 @@ UNION ALL
 SELECT transaction::text, 'prepared transaction ' || transaction FROM pg_catalog.pg_prepared_xacts
 WHERE database = pg_catalog.current_database()";
 
-/// Each of these two queries consumes a batch, and returns its size and the positions of its inserts.
+/// Each of these two queries consumes a batch, and returns its size and the positions of its events.
 /// Batches limit the server's temporary files.
-const PUBLISHED_INSERTS_QUERY: &str = "
-SELECT count(*), coalesce(array_agg(lsn) FILTER (WHERE get_byte(data, 0) = ascii('I')), '{}')
+const PUBLISHED_EVENTS_QUERY: &str = "
+SELECT count(*), coalesce(array_agg(lsn) FILTER (WHERE strpos($4, chr(get_byte(data, 0))) > 0), '{}')
 FROM pg_catalog.pg_logical_slot_get_binary_changes($1::text::name, $2, 50000,
     'proto_version', '1', 'publication_names', $3)";
 
-const OUTBOX_INSERTS_QUERY: &str = "
-SELECT count(*), coalesce(array_agg(lsn) FILTER (WHERE split_part(data, ': INSERT:', 1) IN (
-    SELECT format('table %I.%I', schema, name) FROM unnest($3::text[], $4::text[]) AS outbox (schema, name))
-  OR ($5::boolean AND data LIKE 'table %: INSERT:%'
-      AND split_part(data, ': INSERT:', 1) NOT IN (SELECT unnest($6::text[])))), '{}')
+/// `test_decoding` prints a change as `table SCHEMA.NAME: KEYWORD: VALUES`.
+const OUTBOX_EVENTS_QUERY: &str = "
+SELECT count(*), coalesce(array_agg(lsn) FILTER (WHERE data LIKE 'table %' AND EXISTS (
+    SELECT FROM unnest($6::text[]) AS operation, split_part(data, ': ' || operation || ':', 1) AS head
+    WHERE (head, operation) IN (SELECT format('table %I.%I', schema, name), keyword
+                                FROM unnest($3::text[], $4::text[], $5::text[]) AS wanted (schema, name, keyword))
+       OR $7::boolean AND head <> data AND head NOT IN (SELECT unnest($8::text[])))), '{}')
 FROM pg_catalog.pg_logical_slot_get_changes($1::text::name, $2, 50000)";
 
 /// Returns the query for the tables that are unaltered since before a slot's oldest change, as
@@ -98,7 +100,7 @@ impl<'o> SlotTrial<'o> {
         })
     }
 
-    /// Also takes an insert for an event unless its table is known to have been no outbox.
+    /// Also takes a change for an event unless its table is known to have been no outbox.
     /// `test_decoding` prints only the name at that time. That may be the name of an outbox or partition
     /// that has since been renamed, detached or dropped, even if another table has it now.
     pub(crate) const fn count_former_tables(&mut self) {
@@ -134,7 +136,7 @@ impl<'o> SlotTrial<'o> {
         Ok(None)
     }
 
-    /// Decodes the slot with pgoutput, and checks that this yields every insert into `outboxes`.
+    /// Decodes the slot with pgoutput, and checks that this yields every event of `outboxes`.
     pub(crate) async fn decode(
         &self,
         slot: &SlotName,
@@ -142,13 +144,15 @@ impl<'o> SlotTrial<'o> {
     ) -> Result<Decoding, SourceError> {
         let end = self.flushed_position().await?;
         let publication = escape_identifier(self.options.publication.as_str());
+        let wanted = self.options.wanted_operations(outboxes);
+        let message_types = String::from_iter(wanted.message_types());
 
         // This copy comes first, so that it has everything that the second has if the slot is moving.
         let copy = TemporaryCopy::create(&self.session, slot, "pgoutput").await?;
         let published = self
             .consume_copy(
-                PUBLISHED_INSERTS_QUERY,
-                &[&copy.name.as_str(), &end, &publication],
+                PUBLISHED_EVENTS_QUERY,
+                &[&copy.name.as_str(), &end, &publication, &message_types],
             )
             .await;
         let mut published = match copy.finish(published).await {
@@ -185,7 +189,8 @@ impl<'o> SlotTrial<'o> {
         end: PgLsn,
         outboxes: &[OutboxFacts],
     ) -> Result<Vec<PgLsn>, SourceError> {
-        let (schemas, names) = list_tables(outboxes);
+        let wanted = WantedChanges::new(self.options, outboxes);
+        let operations = self.options.wanted_operations(outboxes).keywords();
         // Consuming the copy moves its `catalog_xmin`, so this comes first.
         let unaltered: Vec<String> = self
             .session
@@ -194,12 +199,14 @@ impl<'o> SlotTrial<'o> {
             .get(0);
 
         self.consume_copy(
-            OUTBOX_INSERTS_QUERY,
+            OUTBOX_EVENTS_QUERY,
             &[
                 &copy,
                 &end,
-                &schemas,
-                &names,
+                &wanted.schemas,
+                &wanted.names,
+                &wanted.keywords,
+                &operations,
                 &self.counts_former_tables,
                 &unaltered,
             ],
@@ -237,11 +244,28 @@ impl<'o> SlotTrial<'o> {
     }
 }
 
-/// Returns the schemas and the names of the outboxes and their partitions.
-fn list_tables(outboxes: &[OutboxFacts]) -> (Vec<&str>, Vec<&str>) {
-    let tables = outboxes.iter().flat_map(|outbox| {
-        let partitions = outbox.partitions.iter().map(|partition| &partition.name);
-        partitions.chain([&outbox.table.name])
-    });
-    tables.map(|table| (&*table.schema, &*table.name)).unzip()
+/// Each wanted operation on each outbox and partition, as parallel arrays.
+#[derive(Default)]
+struct WantedChanges<'t> {
+    schemas: Vec<&'t str>,
+    names: Vec<&'t str>,
+    keywords: Vec<&'static str>,
+}
+
+impl<'t> WantedChanges<'t> {
+    fn new(options: &SourceOptions, outboxes: &'t [OutboxFacts]) -> Self {
+        let mut changes = Self::default();
+        for outbox in outboxes {
+            let operations = options.tables.wanted_operations(&outbox.table.name);
+            let partitions = outbox.partitions.iter().map(|partition| &partition.name);
+            for table in partitions.chain([&outbox.table.name]) {
+                for keyword in operations.keywords() {
+                    changes.schemas.push(&table.schema);
+                    changes.names.push(&table.name);
+                    changes.keywords.push(keyword);
+                }
+            }
+        }
+        changes
+    }
 }

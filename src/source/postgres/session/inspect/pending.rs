@@ -265,12 +265,9 @@ fn parse_changed_relation(
 ) -> Option<RelationId> {
     let (kind, id) = message_head.split_first()?;
     let id = RelationId(u32::from_be_bytes(id.try_into().ok()?));
-    let is_wanted = match kind {
-        b'I' => true,
-        b'U' => wanted(id).updates,
-        b'D' => wanted(id).deletes,
-        _ => false,
-    };
+    let is_wanted = wanted(id)
+        .message_types()
+        .any(|wanted| wanted == char::from(*kind));
     is_wanted.then_some(id)
 }
 
