@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::findings::{SlotUse, check_stream};
+use super::findings::{SlotUse, check_omitted_operations, check_stream};
 use super::former_publication::{observe, predates_slot};
 use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, FindingSubject, Severity};
@@ -81,15 +81,18 @@ impl Convertibility {
         let mut trial = SlotTrial::open(options, database.server(), TRIAL_TIMEOUT).await?;
         trial.count_former_tables();
 
-        let decoding = if is_publication_older(database, options, stream).await? {
-            trial.decode(&options.slot, &[]).await?
-        } else {
-            let limit = scale_interval(OPEN_TRANSACTION_WAIT);
-            if let Some(transaction) = trial.wait_for_open_transactions(limit).await? {
-                return Ok(Self::OpenTransaction(transaction));
-            }
-            trial.decode(&options.slot, &stream.tables).await?
-        };
+        // Another plug-in also yields the operations that the publication has always omitted.
+        let has_all_operations = check_omitted_operations(stream, options).is_none();
+        let decoding =
+            if has_all_operations && is_publication_older(database, options, stream).await? {
+                trial.decode(&options.slot, &[]).await?
+            } else {
+                let limit = scale_interval(OPEN_TRANSACTION_WAIT);
+                if let Some(transaction) = trial.wait_for_open_transactions(limit).await? {
+                    return Ok(Self::OpenTransaction(transaction));
+                }
+                trial.decode(&options.slot, &stream.tables).await?
+            };
 
         Ok(match decoding {
             Decoding::Complete => Self::Ready,

@@ -3,7 +3,7 @@
 //! The server applies a publication as it was when each row was written. A new one therefore lacks
 //! the events that were already waiting, and the old one must be used until they have been sent.
 
-use super::findings::check_publishable;
+use super::findings::{check_omitted_operations, check_publishable};
 use crate::model::finding::Finding;
 use crate::model::{Cause, Xid, advice, sql};
 use crate::relay::gaps::wal::{Stored, WalStore};
@@ -54,7 +54,11 @@ impl FormerPublication {
                 let session = Database::connect_to(source, database.server()).await?;
                 match compare_pending(&session, stream, source, &record).await? {
                     Some(is_covered) => Some(is_covered),
-                    None if predates_slot(&observe(database, stream, source).await?) => Some(true),
+                    None if check_omitted_operations(stream, source).is_none()
+                        && predates_slot(&observe(database, stream, source).await?) =>
+                    {
+                        Some(true)
+                    }
                     // Without a store to record the change, it would be refused at every start.
                     None => store.can_store().then_some(false),
                 }
