@@ -22,6 +22,8 @@ pub(crate) struct GapAudit {
     pub(crate) doubt: Option<String>,
     /// Whether that doubt only says that the server cannot tell, where nothing suggests a loss.
     pub(super) is_doubt_unfounded: bool,
+    /// Whether that doubt only says that the statistics are incomplete, so that a later audit can end it.
+    pub(super) is_provisional: bool,
     /// The number of missing events in each table.
     pub(super) missing: BTreeMap<String, u64>,
     pub(super) scope: Option<GapScope>,
@@ -48,6 +50,7 @@ impl GapAudit {
             audit,
             doubt: None,
             is_doubt_unfounded: false,
+            is_provisional: false,
             missing,
             scope: None,
             omitted_rows: None,
@@ -57,6 +60,12 @@ impl GapAudit {
     /// Returns whether every event of the gap is proven to be delivered.
     pub(crate) fn is_complete(&self) -> bool {
         self.doubt.is_none() && self.omitted_rows.is_none() && self.unproven_rows() == 0
+    }
+
+    /// Returns the doubt, if it is provisional and nothing else keeps the gap from being proven.
+    pub(super) fn sole_delay(&self) -> Option<&str> {
+        let is_sole = self.is_provisional && self.omission().is_none() && self.unproven_rows() == 0;
+        self.doubt.as_deref().filter(|_| is_sole)
     }
 
     /// Returns the number of rows whose events are missing, or may be.

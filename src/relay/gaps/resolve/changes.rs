@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::audit::{AuditAttempt, GapAudit};
 use super::list::GapList;
-use super::resolver::AuditedLog;
+use super::resolver::{AuditPermit, AuditedLog};
 use crate::clock;
 use crate::config::Settings;
 use crate::model::{ExponentialBackoff, TableName, scale_interval};
@@ -302,7 +302,7 @@ impl AuditedLog for ChangeLogGaps {
         Ok((gap.is_precaution() && !is_due).then(|| "another audit was recent".to_owned()))
     }
 
-    async fn audit(&self, gap: &Gap) -> Result<GapAudit, Failure> {
+    async fn audit(&self, gap: &Gap, _permit: AuditPermit) -> Result<GapAudit, Failure> {
         if gap.is_precaution() {
             let (not_before, pauses) = &mut *self.pacing.lock();
             *not_before = clock::now() + pauses.next_delay();

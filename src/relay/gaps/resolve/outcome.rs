@@ -1,7 +1,7 @@
 //! Decides what becomes of a gap after an automatic audit.
 
 use super::audit::GapAudit;
-use crate::relay::gaps::ledger::{AuditResult, Gap, GapBoundary};
+use crate::relay::gaps::ledger::{AuditResult, BackfillState, Gap, GapBoundary};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum GapOutcome {
@@ -54,6 +54,16 @@ impl GapOutcome {
         }
     }
 
+    /// Returns whether this outcome for the gap raises an alert that no later audit would end.
+    pub(super) fn is_lasting_alert(&self, gap: &Gap) -> bool {
+        match self {
+            Self::Proven | Self::PublishedAtCreation(_) => false,
+            Self::Unverified(_) => !gap.is_routine,
+            // The first doubt about a backfill is final.
+            Self::Open(_) => gap.has_backfill(BackfillState::Sent),
+        }
+    }
+
     /// Returns the outcome of an audit that was not run, or not to its end.
     pub(super) fn without_result(gap: &Gap, reason: String) -> Self {
         let result = AuditResult {
@@ -75,6 +85,8 @@ impl GapOutcome {
 mod tests {
     use super::*;
     use crate::relay::audit::{Assumptions, Omission};
+    use crate::relay::gaps::ledger::Backfill;
+    use crate::relay::gaps::resolve::schedule::Schedule;
     use crate::relay::poll::tests::TestConnector;
     use crate::relay::replay::{Replay, Selection, StoredEvents};
 
@@ -128,6 +140,48 @@ mod tests {
             result.audit.has_unmatched_rows = true;
             assert!(!is_quiet(&result));
         }
+    }
+
+    #[tokio::test]
+    async fn incomplete_statistics_prove_nothing_and_raise_no_lasting_alert() {
+        let audit = async |gap: &Gap, missing| {
+            let mut result = complete_audit().await;
+            result.doubt = Some("a session is busy".to_owned());
+            result.is_provisional = true;
+            result.audit.counts.missing = missing;
+            Schedule::new()
+                .run_audit(gap, false, async { Ok(result) })
+                .await
+        };
+        let bypass = Gap::default();
+        let alteration = Gap {
+            is_tentative: true,
+            ..Gap::default()
+        };
+        let kill = Gap {
+            is_routine: true,
+            ..alteration.clone()
+        };
+        let backfill = Gap {
+            backfill: Some(Backfill {
+                xid: 7,
+                state: BackfillState::Sent,
+            }),
+            ..Gap::default()
+        };
+
+        assert!(matches!(audit(&bypass, 0).await, Some(GapOutcome::Open(_))));
+        assert!(matches!(
+            audit(&alteration, 1).await,
+            Some(GapOutcome::Open(_))
+        ));
+        assert_eq!(audit(&alteration, 0).await, None);
+        assert_eq!(audit(&backfill, 0).await, None);
+
+        let Some(GapOutcome::Unverified(result)) = audit(&kill, 0).await else {
+            panic!("the period should be listed");
+        };
+        assert!(kill.to_unverified(None, &result).is_quiet());
     }
 
     #[tokio::test]

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use futures_util::future::BoxFuture;
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::{Mutex, MutexGuard, oneshot};
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
@@ -22,6 +22,9 @@ use crate::relay::gaps::ledger::{AuditResult, BackfillState, Gap};
 
 /// Held during an audit, so that a process has the clients and buffers of only one.
 pub(super) static AUDIT_LOCK: Mutex<()> = Mutex::const_new(());
+
+/// A hold on the [`AUDIT_LOCK`].
+pub(in crate::relay) type AuditPermit = MutexGuard<'static, ()>;
 
 /// The ledger and the rows of a connector that is running.
 pub(in crate::relay) trait AuditedLog: Clone + Send + Sync + 'static {
@@ -44,7 +47,7 @@ pub(in crate::relay) trait AuditedLog: Clone + Send + Sync + 'static {
     async fn wait_until_auditable(&self, gap: &Gap) -> Result<Option<String>, Failure>;
 
     /// Audits a gap within the [limits](crate::relay::audit::Limits).
-    async fn audit(&self, gap: &Gap) -> Result<GapAudit, Failure>;
+    async fn audit(&self, gap: &Gap, permit: AuditPermit) -> Result<GapAudit, Failure>;
 
     /// Stores a gap's audited version, or closes it. Returns `false` if the gap has changed or been
     /// closed in the meantime.
@@ -183,7 +186,7 @@ impl<L: AuditedLog> Resolver<L> {
             schedule.is_finished = true;
             return Ok(Some(GapOutcome::without_result(gap, reason)));
         }
-        let _lock = AUDIT_LOCK.lock().await;
+        let permit = AUDIT_LOCK.lock().await;
         if !schedule.has_open_attempt {
             let counted = Gap {
                 attempts: gap.attempts + 1,
@@ -201,7 +204,7 @@ impl<L: AuditedLog> Resolver<L> {
         );
         failpoint::maybe_crash(CrashPoint::DuringAudit);
         let is_rerouted = gap.is_rerouted(self.log.routing());
-        let audit = Box::pin(self.log.audit(gap));
+        let audit = Box::pin(self.log.audit(gap, permit));
         let outcome = schedule.run_audit(gap, is_rerouted, audit).await;
         if schedule.has_open_attempt {
             // An outage does not count. If the database is unavailable, the attempt is reused instead.

@@ -19,14 +19,14 @@ pub(in crate::relay) use older_rows::report_older_rows;
 
 use super::audit::{AuditAttempt, GapAudit};
 use super::list::GapList;
-use super::resolver::AuditedLog;
+use super::resolver::{AuditPermit, AuditedLog};
 use crate::config::{PostgresSettings, Settings};
 use crate::relay::audit::MissingEvent;
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{AuditResult, Dismissal, Gap, routing_hash};
 use crate::relay::gaps::wal::{Gaps, State, Stored, WalStore};
 use crate::source::postgres::Database;
-use audit::wait_for_writers;
+use audit::{Auditor, wait_for_writers};
 
 impl GapList {
     pub(crate) fn from_state(config: &PostgresSettings, state: &State) -> Self {
@@ -68,7 +68,7 @@ pub(super) async fn audit(
     if let Some(reason) = wait_for_writers(config, gap, false).await? {
         return Ok(AuditAttempt::Waiting(reason));
     }
-    let result = Box::pin(GapAudit::of_wal(config, gap, None, on_missing)).await?;
+    let result = Box::pin(GapAudit::of_wal(config, gap, Auditor::Command, on_missing)).await?;
     Ok(AuditAttempt::Done(Box::new(result)))
 }
 
@@ -134,14 +134,9 @@ impl AuditedLog for WalGaps {
         wait_for_writers(&self.config, gap, true).await
     }
 
-    async fn audit(&self, gap: &Gap) -> Result<GapAudit, Failure> {
-        Box::pin(GapAudit::of_wal(
-            &self.config,
-            gap,
-            Some(&self.gaps),
-            &mut drop,
-        ))
-        .await
+    async fn audit(&self, gap: &Gap, permit: AuditPermit) -> Result<GapAudit, Failure> {
+        let auditor = Auditor::Stream(&self.gaps, permit);
+        Box::pin(GapAudit::of_wal(&self.config, gap, auditor, &mut drop)).await
     }
 
     async fn replace(&self, old: &Gap, new: Option<&Gap>) -> Result<bool, Failure> {

@@ -5,7 +5,9 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use super::publication::{execute_publication_change, wrap_in_do_block};
 use crate::model::{RelationId, Xid};
 use crate::source::postgres::age::age_sql;
-use crate::source::postgres::{Database, DeliveredRows, RowCondition, SourceError, SourceOptions};
+use crate::source::postgres::{
+    APPLICATION_NAME, Database, DeliveredRows, RowCondition, SourceError, SourceOptions,
+};
 
 /// Expands `$1` to the tables and their partitions.
 pub(super) const PARTITIONS: &str = "
@@ -19,6 +21,24 @@ pub(crate) struct StatisticsSettings {
     pub(crate) counts_rows: bool,
     /// Whether an idle session reports its last transactions without starting another.
     pub(crate) includes_idle_sessions: bool,
+}
+
+/// What a server process is doing at one instant.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SessionActivity {
+    pub(crate) process: i32,
+    pub(crate) state: SessionState,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SessionState {
+    Idle,
+    /// It has no transaction, but is not idle, like a procedure that has just committed.
+    Busy,
+    /// One of the two above. Only `pg_read_all_stats` shows which for another role's session.
+    WithoutTransaction,
+    /// It is in the transaction with this number. Each session counts its own.
+    InTransaction(u32),
 }
 
 impl Database {
@@ -100,33 +120,39 @@ END",
         })
     }
 
-    /// Returns the server process and virtual ID of each open transaction whose role may delete from
-    /// one of these tables. Replication sessions are left out. With `includes_updates`, an update counts
-    /// like a deletion.
-    pub(crate) async fn transactions_of_deleters(
-        &self,
-        tables: &[RelationId],
-        includes_updates: bool,
-    ) -> Result<Vec<(i32, String)>, SourceError> {
+    /// Returns the other sessions of this database that can delete rows. A role's privileges do not
+    /// tell which, because of `SET ROLE`, functions, rules, cascades and partitions.
+    ///
+    /// Autovacuum has no role, and outboxd itself deletes only delivered rows.
+    pub(crate) async fn possible_deleters(&self) -> Result<Vec<SessionActivity>, SourceError> {
         let sql = format!(
-            "{PARTITIONS}
-             SELECT pid, l.virtualxid
-             FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_stat_activity a USING (pid)
-             WHERE l.virtualxid = l.virtualtransaction AND a.datname = pg_catalog.current_database()
-               AND pid <> pg_catalog.pg_backend_pid()
-               AND pid NOT IN (SELECT pid FROM pg_catalog.pg_stat_replication)
-               AND EXISTS (SELECT FROM partitions
-                           WHERE pg_catalog.has_table_privilege(a.usesysid, outbox, 'DELETE')
-                              OR $2 AND pg_catalog.has_any_column_privilege(a.usesysid, outbox, 'UPDATE'))"
+            "SELECT a.pid, pg_catalog.split_part(l.virtualxid, '/', 2)::bigint, a.state
+             FROM pg_catalog.pg_stat_activity a
+             LEFT JOIN pg_catalog.pg_locks l ON l.pid = a.pid AND l.virtualxid = l.virtualtransaction
+             WHERE a.datname = pg_catalog.current_database() AND a.usesysid IS NOT NULL
+               AND a.pid <> pg_catalog.pg_backend_pid()
+               AND (a.usename = session_user AND a.application_name = '{APPLICATION_NAME}') IS NOT TRUE
+               AND a.pid NOT IN (SELECT pid FROM pg_catalog.pg_stat_replication)"
         );
         let rows = self
-            .query(
-                "looking for unreported deletions",
-                &sql,
-                &[&oids(tables), &includes_updates],
-            )
+            .query("looking for unreported deletions", &sql, &[])
             .await?;
-        Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
+
+        let sessions = rows.iter().map(|row| {
+            // The number has 32 bits.
+            let transaction = row.get::<_, Option<i64>>(1).map(|number| number as u32);
+            let state = match (transaction, row.get(2)) {
+                (Some(number), _) => SessionState::InTransaction(number),
+                (None, Some("idle")) => SessionState::Idle,
+                (None, None | Some("disabled")) => SessionState::WithoutTransaction,
+                (None, Some(_)) => SessionState::Busy,
+            };
+            SessionActivity {
+                process: row.get(0),
+                state,
+            }
+        });
+        Ok(sessions.collect())
     }
 }
 

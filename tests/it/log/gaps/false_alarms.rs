@@ -1,5 +1,9 @@
 //! Changes that lose no event log no error and leave no gap open.
 
+use std::time::Duration;
+
+use tokio::time::MissedTickBehavior;
+
 use super::fixture::{Fixture, Role, insert, keys, pause};
 use crate::log::gap_matrix::comment;
 use crate::support::database::{OUTBOX_DDL, execute};
@@ -9,7 +13,7 @@ use crate::support::missing_events::{
 };
 use crate::support::outboxd::Outboxd;
 use crate::support::proxy::{Fault, Framing, Proxy};
-use crate::support::services::Services;
+use crate::support::services::{Services, skip_before_postgres};
 
 /// Returns a paused process that has yet to audit a gap whose events have been sent.
 async fn pause_with_repaired_gap(fixture: &Fixture) -> Outboxd {
@@ -55,6 +59,9 @@ async fn unrelated_table_opens_no_gap_despite_backlog_and_updates() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gap_closes_without_error_if_events_were_already_sent() {
+    if skip_before_postgres(15) {
+        return;
+    }
     let fixture = Fixture::new().await;
     let database = &fixture.database;
     let mut outboxd = fixture.setup.start().await;
@@ -78,7 +85,45 @@ async fn gap_closes_without_error_if_events_were_already_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn gap_closes_beside_a_busy_pool_once_a_long_transaction_ends() {
+    if skip_before_postgres(15) {
+        return;
+    }
+    let fixture = Fixture::new().await;
+    let database = &fixture.database;
+    database.create_application_role().await;
+    let outboxd = pause_with_repaired_gap(&fixture).await;
+
+    for _ in 0..2 {
+        let session = database.open_application_session().await;
+        tokio::spawn(async move {
+            let mut pace = tokio::time::interval(Duration::from_millis(10));
+            pace.set_missed_tick_behavior(MissedTickBehavior::Skip);
+            while session
+                .batch_execute("SELECT pg_sleep(0.004)")
+                .await
+                .is_ok()
+            {
+                pace.tick().await;
+            }
+        });
+    }
+    let report = database.open_application_session().await;
+    execute(&report, "BEGIN").await;
+    outboxd.send_control("resume").await;
+
+    let gap = wait_for_open_gap(&outboxd, "unknown").await;
+    assert!(gap.description.contains("its open transaction"), "{gap:?}");
+
+    execute(&report, "COMMIT").await;
+    wait_until_gaps_close(&outboxd).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn audit_waits_for_unavailable_brokers() {
+    if skip_before_postgres(15) {
+        return;
+    }
     let mut fixture = Fixture::new().await;
     let proxy = Proxy::with_target(fixture.kafka(), Framing::Kafka).await;
     fixture.setup.use_kafka_proxy(&proxy);
@@ -110,6 +155,9 @@ async fn audit_waits_for_unavailable_brokers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn audit_that_a_migration_interrupts_is_repeated() {
+    if skip_before_postgres(15) {
+        return;
+    }
     let fixture = Fixture::new().await;
     let database = &fixture.database;
     database.execute("ALTER TABLE outbox ADD extra text").await;

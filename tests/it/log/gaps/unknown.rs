@@ -1,9 +1,11 @@
 //! A gap whose events cannot be proven stays open, and nothing is sent on a guess.
 
+use tokio_postgres::NoTls;
+
 use super::fixture::{Fixture, Role, insert, keys, pause};
-use crate::support::database::{OUTBOX_DDL, execute};
+use crate::support::database::OUTBOX_DDL;
 use crate::support::missing_events::{wait_for_open_gap, wait_until_gaps_close};
-use crate::support::services::Services;
+use crate::support::services::{Services, postgres_version};
 
 /// Loses events whose rows are deleted in the same transaction, as Debezium's outbox does.
 async fn assert_deleted_rows_are_unknown(has_older_row: bool, reason: &str) {
@@ -82,31 +84,53 @@ async fn old_rows_updated_during_gap_are_not_sent() {
     assert_eq!(wait_for_open_gap(&outboxd, "unknown").await.id, gap.id);
 }
 
+/// The application may delete only through a function, and its session stays busy afterwards.
 #[tokio::test(flavor = "multi_thread")]
-async fn open_transaction_hides_no_earlier_deletion() {
+async fn busy_session_hides_no_earlier_deletion() {
     let fixture = Fixture::new().await;
-    let delete = "DELETE FROM outbox WHERE aggregate_id LIKE 'deleted-%'";
-    let write = format!("{}; {delete}", insert("deleted", 1));
+    let database = &fixture.database;
+    database.create_application_role().await;
+    let role = database.application_role();
+    let alter = format!("ALTER PUBLICATION {}", database.name);
+    let sql = format!(
+        "ALTER ROLE {role} LOGIN PASSWORD 'secret';
+         CREATE FUNCTION lose() RETURNS void SECURITY DEFINER LANGUAGE sql AS $$
+           {alter} DROP TABLE outbox; {}; DELETE FROM outbox WHERE aggregate_id LIKE 'deleted-%';
+           {alter} ADD TABLE outbox $$",
+        insert("deleted", 1)
+    );
+    database.execute(&sql).await;
 
     let mut outboxd = fixture.start_with_checkpoint().await;
     fixture.deliver("older").await;
     pause(&mut outboxd).await;
 
-    // The session is never idle between these transactions, so it reports neither.
-    let alter = format!("ALTER PUBLICATION {}", fixture.database.name);
-    let sql = format!(
-        "BEGIN; {alter} DROP TABLE outbox; {write}; {alter} ADD TABLE outbox; COMMIT; BEGIN"
+    let login = format!(
+        "host=localhost port={} dbname={} user={role} password=secret",
+        database.services.pg_port, database.name
     );
-    let session = fixture.database.open_session().await;
-    execute(&session, &sql).await;
+    let (session, connection) = tokio_postgres::connect(&login, NoTls).await.unwrap();
+    tokio::spawn(connection);
+    let job =
+        "DO $$ BEGIN PERFORM lose(); COMMIT; LOOP PERFORM pg_sleep(0.01); COMMIT; END LOOP; END $$";
+    tokio::spawn(async move { session.batch_execute(job).await });
     outboxd.send_control("resume").await;
 
     let gap = wait_for_open_gap(&outboxd, "unknown").await;
-    gap.run_command().assert_exit(1, &["its open transaction"]);
+    let reason = if postgres_version() < 15 {
+        "PostgreSQL 14"
+    } else {
+        "its open transaction or procedure"
+    };
+    gap.run_command().assert_exit(1, &[reason]);
 
-    drop(session);
+    database.execute(&end_sessions(&role)).await;
     fixture.wait_for_counter("n_tup_del", 1).await;
     gap.run_command().assert_exit(1, &["have been deleted"]);
+}
+
+fn end_sessions(role: &str) -> String {
+    format!("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{role}'")
 }
 
 #[tokio::test(flavor = "multi_thread")]

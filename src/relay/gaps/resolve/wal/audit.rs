@@ -6,7 +6,7 @@ use tokio::time::{sleep, timeout};
 
 use super::retention::{Changes, find_doubt};
 use super::sample::restrict_to_limits;
-use super::statistics::{STATISTICS_DELAY, find_delay};
+use super::statistics::{STATISTICS_DELAY, find_blind_spot, wait_for_reports};
 use crate::config::PostgresSettings;
 use crate::model::{ErrorChain, Lsn, RelationId, Xid, scale_interval};
 use crate::relay::audit::{Assumptions, AuditLimits, MissingEvent, exclude_skipped, id_column};
@@ -14,15 +14,51 @@ use crate::relay::error::Failure;
 use crate::relay::event::ids::IdHash;
 use crate::relay::gaps::ledger::{BackfillState, Gap, GapScope, Skipped};
 use crate::relay::gaps::resolve::audit::GapAudit;
+use crate::relay::gaps::resolve::resolver::AuditPermit;
 use crate::relay::gaps::wal::{Gaps, WalStore};
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::source::postgres::{
-    Database, OrderFacts, OutboxFacts, RowCondition, StoredRow, not_written_by, written_before,
+    Database, OrderFacts, OutboxFacts, RowCondition, StoredRow, TableActivity, not_written_by,
+    written_before,
 };
 
 /// The time for which a command waits for an audit that the user has not asked for.
 pub(super) const BRIEF_AUDIT_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Who runs an audit.
+pub(super) enum Auditor<'g> {
+    /// `outboxd audit`, which has no limits.
+    Command,
+    /// A command that only looks ahead. It closes nothing, so it does not wait for idle sessions.
+    Forecast(&'g Gaps),
+    /// The process that reads the slot.
+    Stream(&'g Gaps, AuditPermit),
+}
+
+impl<'g> Auditor<'g> {
+    /// Returns the stream of an audit that stays within its [`AuditLimits`].
+    const fn stream(&self) -> Option<&'g Gaps> {
+        match self {
+            Self::Command => None,
+            Self::Forecast(gaps) | Self::Stream(gaps, _) => Some(*gaps),
+        }
+    }
+
+    /// Waits until the sessions have reported their changes so far, or returns a reason. The topics
+    /// have been read by then, so other connectors may begin their audits.
+    async fn wait_for_reports(self, config: &PostgresSettings) -> Result<Option<String>, Failure> {
+        let delay = match self {
+            Self::Command => STATISTICS_DELAY,
+            Self::Forecast(_) => Duration::ZERO,
+            Self::Stream(_, permit) => {
+                drop(permit);
+                STATISTICS_DELAY
+            }
+        };
+        Ok(wait_for_reports(&config.source, delay).await?)
+    }
+}
 
 /// Audits a gap at once, within the limits of an automatic audit. Returns `None` if those audits are
 /// disabled, or if the destination cannot be read back.
@@ -36,7 +72,12 @@ pub(super) async fn audit_briefly(
 
     let no_stream = Gaps::detached(&WalStore::for_command(config));
     let mut ignore = drop::<MissingEvent>;
-    let audit = Box::pin(GapAudit::of_wal(config, gap, Some(&no_stream), &mut ignore));
+    let audit = Box::pin(GapAudit::of_wal(
+        config,
+        gap,
+        Auditor::Forecast(&no_stream),
+        &mut ignore,
+    ));
     match timeout(BRIEF_AUDIT_TIMEOUT, audit).await {
         Ok(Ok(result)) => Ok(Some(result)),
         Ok(Err(error)) => Err(ErrorChain(&error).to_string()),
@@ -48,14 +89,14 @@ pub(super) async fn audit_briefly(
 }
 
 impl GapAudit {
-    /// Audits a gap after [`wait_for_writers`]. `stream` is given if this process reads the
-    /// slot, and the audit then stays within its [`AuditLimits`].
+    /// Audits a gap after [`wait_for_writers`].
     pub(super) async fn of_wal(
         config: &PostgresSettings,
         gap: &Gap,
-        stream: Option<&Gaps>,
+        auditor: Auditor<'_>,
         on_missing: &mut dyn FnMut(MissingEvent),
     ) -> Result<Self, Failure> {
+        let stream = auditor.stream();
         let limits = stream.map(|_| AuditLimits::new(config));
         let source = &config.source;
         let database = Database::connect(source).await?;
@@ -64,11 +105,6 @@ impl GapAudit {
             outboxes.retain(|outbox| gap.covers(&outbox.table.name));
         }
         let events = StoredEvents::Wal(config);
-        let wanted = events.wanted_operations(outboxes.iter().map(|outbox| &outbox.table.name));
-        let delay = match gap.scope {
-            Some(_) => None,
-            None => find_delay(&database, &ids(&outboxes), wanted.updates).await?,
-        };
         let now = database.observe(source, &ids(&outboxes)).await?;
         let has_all_rows = gap.has_only_new_tables && gap.since.xid.is_none();
         // Transaction ids mean nothing in another cluster.
@@ -94,14 +130,12 @@ impl GapAudit {
         let (mut may_be_older, doubt, range) = match &gap.scope {
             Some(scope) => {
                 let range = (scope.first_xid, Some(scope.last_xid.wrapping_add(1)));
-                (scope.may_be_older, scope.doubt.clone(), Some(range))
+                // Earlier releases trusted the statistics of PostgreSQL 14.
+                let doubt = scope.doubt.clone().or(find_blind_spot(&database).await?);
+                (scope.may_be_older, doubt, Some(range))
             }
             None => {
-                let before = gap.since.activity.as_ref();
-                let changes = match gap.has_only_new_tables {
-                    true => Changes::since_creation(before, &now.activity),
-                    false => Changes::between(before, &now.activity),
-                };
+                let changes = Changes::of_gap(&gap, &now.activity);
                 let tables = (&database, outboxes.as_slice(), &rows);
                 let doubt =
                     find_doubt(config, &gap, tables, &changes, now.next_xid, limits).await?;
@@ -136,14 +170,23 @@ impl GapAudit {
 
         let assumptions = assume(config, &gap, &skipped, may_be_older, stream);
         let mut result = Self {
-            doubt: doubt.or_else(|| delay.clone()),
+            doubt,
             scope: gap.scope.clone(),
             omitted_rows,
             ..Self::compare(&events, rows, &assumptions, on_missing).await?
         };
+        // A stored scope has the verdict of complete statistics.
+        if result.doubt.is_none() && gap.scope.is_none() && omitted_rows.is_none() {
+            result.doubt = auditor.wait_for_reports(config).await?;
+            result.is_provisional = result.doubt.is_some();
+            if !result.is_provisional {
+                let recheck = result.recheck(config, &gap, &outboxes, &now.activity, limits);
+                Box::pin(recheck).await?;
+            }
+        }
         match (&gap.scope, range) {
             // A scope would hide the other rows, or the complete statistics, from later audits.
-            _ if omitted_rows.is_some() || delay.is_some() => {}
+            _ if omitted_rows.is_some() || result.is_provisional => {}
             (Some(scope), _) if result.audit.row_count < scope.rows => {
                 let reason =
                     "some of its rows have been deleted or updated since it was first audited";
@@ -164,6 +207,40 @@ impl GapAudit {
             result.audit.assume_delivered();
         }
         Ok(result)
+    }
+
+    /// Judges the statistics again, now that they include every change from before the rows were
+    /// compared. Those in `earlier` have raised no doubt.
+    async fn recheck(
+        &mut self,
+        config: &PostgresSettings,
+        gap: &Gap,
+        outboxes: &[OutboxFacts],
+        earlier: &TableActivity,
+        limits: Option<AuditLimits>,
+    ) -> Result<(), Failure> {
+        let database = Database::connect(&config.source).await?;
+        let now = database.observe(&config.source, &ids(outboxes)).await?;
+        if now.activity == *earlier {
+            return Ok(());
+        }
+
+        let changes = Changes::of_gap(gap, &now.activity);
+        let rows = open_rows(config, &[], false).await?;
+        let tables = (&database, outboxes, &rows);
+        self.doubt = find_doubt(config, gap, tables, &changes, now.next_xid, limits).await?;
+
+        // An updated row has left the range of transactions that was compared. A backfill has no range.
+        let was_rewritten = Changes::of_gap(gap, earlier).may_have_rewritten;
+        if self.doubt.is_none()
+            && changes.may_have_rewritten
+            && !was_rewritten
+            && !gap.has_backfill(BackfillState::Sent)
+        {
+            self.doubt = Some("rows were updated during the audit".to_owned());
+            self.is_provisional = true;
+        }
+        Ok(())
     }
 
     /// Returns the smallest range of transactions that contains the unresolved rows.
@@ -231,7 +308,7 @@ fn ids<'o>(outboxes: impl IntoIterator<Item = &'o OutboxFacts>) -> Vec<RelationI
     outboxes.into_iter().map(|outbox| outbox.table.id).collect()
 }
 
-/// Waits until the statistics include every transaction that wrote in the gap. With `needs_stream`,
+/// Waits until every transaction that wrote in the gap has had time to report. With `needs_stream`,
 /// also waits until the slot has passed them. Returns a reason at once if one is still open.
 pub(super) async fn wait_for_writers(
     config: &PostgresSettings,
@@ -259,15 +336,7 @@ pub(super) async fn wait_for_writers(
     while needs_stream && !has_slot_passed(config, end).await? {
         sleep(scale_interval(STATISTICS_DELAY)).await;
     }
-    if !gap.has_backfill(BackfillState::Sent) {
-        return Ok(None);
-    }
-
-    // The first doubt about such a gap is final, so it must not be one that passes.
-    let names = outboxes.iter().map(|outbox| &outbox.table.name);
-    let wanted = StoredEvents::Wal(config).wanted_operations(names);
-    let database = Database::connect(source).await?;
-    Ok(find_delay(&database, &tables, wanted.updates).await?)
+    Ok(None)
 }
 
 async fn has_slot_passed(

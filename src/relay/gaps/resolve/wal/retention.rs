@@ -31,7 +31,16 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    pub(super) fn between(before: Option<&TableActivity>, now: &TableActivity) -> Self {
+    pub(super) fn of_gap(gap: &Gap, now: &TableActivity) -> Self {
+        let before = gap.since.activity.as_ref();
+        if gap.has_only_new_tables {
+            Self::since_creation(before, now)
+        } else {
+            Self::between(before, now)
+        }
+    }
+
+    fn between(before: Option<&TableActivity>, now: &TableActivity) -> Self {
         let has_new_files = before.is_some_and(|before| before.files != now.files);
         let comparable = before.filter(|before| {
             before.since == now.since
@@ -65,7 +74,7 @@ impl Changes {
 
     /// Returns the changes to tables that did not exist as outboxes when the gap began. `others` are
     /// the statistics of the other outboxes at that time.
-    pub(super) fn since_creation(others: Option<&TableActivity>, now: &TableActivity) -> Self {
+    fn since_creation(others: Option<&TableActivity>, now: &TableActivity) -> Self {
         // After a reset, the new tables are assumed to have been used like the others.
         let is_complete = others.is_none_or(|others| others.since == now.since);
         let has_lost_count = others.is_some_and(|it| it.since != now.since && it.deleted > 0);
@@ -113,16 +122,17 @@ pub(super) async fn find_doubt(
         )));
     }
 
-    if let Some(reason) = find_blind_spot(database, wanted).await? {
-        return Ok(Some(reason));
-    }
-
     if config.capture.cleanup_after.is_none()
         && let Some(reason) = find_empty_table(database, &tables).await?
     {
         return Ok(Some(reason));
     }
-    find_deletions(gap, (database, rows), changes, next_xid, limits).await
+    if let Some(reason) = find_deletions(gap, (database, rows), changes, next_xid, limits).await? {
+        return Ok(Some(reason));
+    }
+
+    // This comes last, because the other reasons say more.
+    Ok(find_blind_spot(database).await?)
 }
 
 /// Returns a reason if the gap may contain events from outside the tables that still exist.
