@@ -66,7 +66,7 @@ async fn gap_is_audited_and_repaired_with_only_the_missing_event() {
 
     let gap = wait_for_open_gap(&outboxd, "missing").await;
     assert_eq!(gap.missing, 1, "{gap:?}");
-    gap.run_command().assert_exit(0, &[]);
+    gap.repair();
     wait_until_gaps_close(&outboxd).await;
     let records = claim_records(&database).into_iter();
     let keys = Vec::from_iter(records.map(|record| record.key.unwrap()[6..].to_vec()));

@@ -132,6 +132,6 @@ async fn earlier_record_opens_gap_that_survives_downgrade() {
     let gaps = open_gaps(&outboxd).await;
     let descriptions: Vec<_> = gaps.iter().map(|gap| &gap.description).collect();
     assert_eq!(descriptions, [&gap.description]);
-    gap.run_command().assert_exit(0, &[]);
+    gap.repair();
     assert_eq!(delivered_keys(&database), ["lost"]);
 }

@@ -26,7 +26,7 @@ async fn alter_publication_temporarily(database: &TestDatabase, [apply, revert]:
 }
 
 async fn assert_reported_and_replayed(database: &TestDatabase, outboxd: &mut Outboxd) {
-    outboxd.wait_for_log("): 2 events of public.outbox.").await;
+    outboxd.wait_for_log("): 2 events of public.outbox").await;
     let log = outboxd.log();
     assert!(!log.contains("not acknowledged in time"), "{log}");
     assert!(log.contains(" opened: publication "), "{log}");
@@ -89,7 +89,7 @@ async fn recreated_publication_skips_only_undecodable_events() {
     .await;
     outboxd.wait_for_log("Events are missing").await;
     let log = outboxd.log();
-    assert!(log.contains("): 2 events of public.outbox."), "{log}");
+    assert!(log.contains("): 2 events of public.outbox"), "{log}");
     database.wait_until_confirmed().await;
     assert_eq!(delivered_keys(&database), ["CLM-0", "CLM-3"]);
     run_suggested_replay(&log);

@@ -67,7 +67,7 @@ async fn assert_reported_and_replayed(database: &TestDatabase, outboxd: &mut Out
     outboxd.wait_for_log("was moved or recreated between").await;
     outboxd.wait_for_log("Events are missing").await;
     let log = outboxd.log();
-    assert!(log.contains("4 events of public.outbox."), "{log}");
+    assert!(log.contains("4 events of public.outbox"), "{log}");
     database.wait_until_confirmed().await;
     assert_eq!(delivered_keys(database), ["CLM-0", "CLM-5"]);
     run_suggested_replay(&log);
@@ -170,7 +170,7 @@ async fn skipped_event_is_not_reported_missing() {
 
 /// Asserts that the suggested command sends the four events and no others, and closes the gap.
 async fn assert_replay_sends_missing_events(database: &TestDatabase, outboxd: &mut Outboxd) {
-    outboxd.wait_for_log("): 4 events of public.outbox.").await;
+    outboxd.wait_for_log("): 4 events of public.outbox").await;
     let before = delivered_keys(database).len();
     run_suggested_replay(&outboxd.log());
     let sent = delivered_keys(database).split_off(before);

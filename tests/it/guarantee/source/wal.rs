@@ -130,7 +130,7 @@ impl Source for Wal {
     }
 
     fn can_prove_repairs(&self) -> bool {
-        true
+        postgres_version() >= 15
     }
 
     async fn wait_until_released(&self) {

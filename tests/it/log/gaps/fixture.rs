@@ -160,7 +160,11 @@ impl Fixture {
     pub(super) fn send(&self, gap: &OpenGap, code: i32) -> Vec<String> {
         let (kafka, topic) = (self.kafka(), self.topic());
         let start = topic::count(kafka, &topic);
-        gap.run_command().assert_exit(code, &[]);
+        if code == 0 {
+            gap.repair();
+        } else {
+            gap.run_command().assert_exit(code, &[]);
+        }
         let end = topic::count(kafka, &topic);
         let records = topic::read_until(kafka, &topic, |records| {
             records.last().map_or(start, |last| last.offset + 1) == end

@@ -5,9 +5,9 @@ use serde_json::Value;
 use super::fixture::{Fixture, Role, insert, keys};
 use crate::log::gap_matrix::comment;
 use crate::support::database::OUTBOX_DDL;
-use crate::support::missing_events::{open_gaps, run_as_printed, wait_for_open_gap};
+use crate::support::missing_events::{finish_repair, open_gaps, run_as_printed, wait_for_open_gap};
 use crate::support::outboxd::Outboxd;
-use crate::support::services::Services;
+use crate::support::services::{Services, skip_before_postgres};
 use crate::support::{eventually, memory, topic};
 
 const MAX_BYTES: &str = "outboxd.gaps.audit.max.bytes";
@@ -158,7 +158,7 @@ async fn only_manual_audit_reads_old_records_for_an_updated_row() {
     })
     .await;
 
-    run_as_printed(&command).assert_exit(0, &["closed."]);
+    finish_repair(run_as_printed(&command)).assert_exit(0, &["closed"]);
     wait_for_unverified_count(&outboxd, 0.0).await;
 }
 
@@ -202,6 +202,9 @@ async fn command_repairs_a_loss_that_exceeds_the_memory_limit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sample_does_not_prove_a_gap_that_is_not_stored() {
+    if skip_before_postgres(15) {
+        return;
+    }
     let mut fixture = Fixture::create(Services::shared(), OUTBOX_DDL, Role::Reader).await;
     fixture.setup.use_small_limits();
     let outboxd = fixture.start_with_checkpoint().await;
@@ -282,6 +285,9 @@ async fn skip_after_kill(fixture: &Fixture, payload: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn audit_after_kill_leaves_out_a_skipped_event() {
+    if skip_before_postgres(15) {
+        return;
+    }
     let fixture = Fixture::new().await;
     skip_after_kill(&fixture, "'{}'").await;
 
@@ -301,7 +307,7 @@ async fn skipped_row_beyond_the_budget_is_left_to_a_manual_audit() {
 
     let outboxd = fixture.setup.start().await;
     let command = assert_unverified(&fixture, &outboxd, Report::Listed, "memory budget").await;
-    run_as_printed(&command).assert_exit(0, &["closed."]);
+    finish_repair(run_as_printed(&command)).assert_exit(0, &["closed"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -331,5 +337,5 @@ async fn routing_change_after_kill_reports_no_loss() {
     assert!(!command.contains("--send"), "{command}");
     fixture.setup.set("transforms.rename.replacement", "$1");
     fixture.setup.write_connector_file();
-    run_as_printed(&command).assert_exit(0, &[]);
+    finish_repair(run_as_printed(&command)).assert_exit(0, &[]);
 }

@@ -6,7 +6,7 @@ use crate::support::database::{OUTBOX_DDL, TestDatabase};
 use crate::support::eventually;
 use crate::support::missing_events::{delivered_keys, open_gaps, reports_gap, wait_for_open_gap};
 use crate::support::outboxd::Setup;
-use crate::support::services::Services;
+use crate::support::services::{Services, postgres_version};
 
 fn write_and_delete(key: &str) -> String {
     format!("{}; DELETE FROM outbox", insert(key, 1))
@@ -111,6 +111,7 @@ async fn database_built_from_a_dump_starts_after_the_printed_statement() {
     database.execute(&write_and_delete("first")).await;
     database.wait_until_confirmed().await;
     assert_eq!(delivered_keys(&database), ["first-1"]);
-    assert!(comment::wait_until_none_is_open(&database).await.is_null());
+    let period = comment::wait_until_none_is_open(&database).await;
+    assert!(period.is_null() || postgres_version() < 15, "{period}");
     assert!(!reports_gap(&outboxd.log()), "{}", outboxd.log());
 }

@@ -8,7 +8,7 @@ use crate::support::missing_events::{
     OpenGap, open_gaps, wait_for_open_gap, wait_until_gaps_close,
 };
 use crate::support::outboxd::Outboxd;
-use crate::support::services::{Services, scratch_dir};
+use crate::support::services::{Services, scratch_dir, skip_before_postgres};
 use crate::support::{eventually, topic};
 
 /// Debezium's example table, which has no time column.
@@ -96,6 +96,9 @@ async fn printed_command_repairs_table_without_time_column() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn printed_command_repairs_gap_that_is_not_stored() {
+    if skip_before_postgres(15) {
+        return;
+    }
     assert_repairs_despite_retention(Role::Reader).await;
 }
 

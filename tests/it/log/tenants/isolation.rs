@@ -25,7 +25,7 @@ async fn removed_tenant_has_a_gap_with_exactly_its_missed_events() {
 
     tenants.run(&[tenants.publish(1)]).await;
     let gap = wait_for_open_gap(&outboxd, "missing").await;
-    gap.run_command().assert_exit(0, &[]);
+    gap.repair();
     assert_eq!(tenants.delivered(1).await, [1, 2, 3, 4, 5]);
     wait_until_gaps_close(&outboxd).await;
 }

@@ -9,6 +9,7 @@ use crate::support::eventually;
 use crate::support::missing_events::{
     reports_gap, run_as_printed, wait_for_open_gap, wait_until_gaps_close,
 };
+use crate::support::services::{postgres_version, skip_before_postgres};
 
 fn numbers(last: usize) -> Vec<usize> {
     (1..=last).collect()
@@ -16,6 +17,9 @@ fn numbers(last: usize) -> Vec<usize> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_written_before_during_and_after_publication_arrive_once_in_order() {
+    if skip_before_postgres(15) {
+        return;
+    }
     let tenants = Tenants::new().await;
     let outboxd = tenants.setup.start().await;
     tenants
@@ -53,6 +57,9 @@ async fn rows_written_before_during_and_after_publication_arrive_once_in_order()
 /// Its row would be neither in the snapshot nor in the stream if the table were published at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn open_transaction_delays_only_its_own_tenant() {
+    if skip_before_postgres(15) {
+        return;
+    }
     let tenants = Tenants::new().await;
     assert_eq!(tenants.setup.start().await.stop().await, 0);
     tenants
@@ -83,6 +90,9 @@ async fn open_transaction_delays_only_its_own_tenant() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn earlier_rows_still_come_first_after_a_crash() {
+    if skip_before_postgres(15) {
+        return;
+    }
     let mut tenants = Tenants::new().await;
     assert_eq!(tenants.setup.start().await.stop().await, 0);
     tenants.run(&[tenants.owned(2), insert(2, 1, 30)]).await;
@@ -174,7 +184,7 @@ async fn without_ownership_printed_sql_and_command_repair_the_gap() {
     tenants.database.execute(sql).await;
     let ended = wait_for_open_gap(&outboxd, "missing").await;
     assert_eq!((&ended.id, ended.missing), (&gap.id, 5), "{ended:?}");
-    ended.run_command().assert_exit(0, &[]);
+    ended.repair();
     assert_eq!(tenants.delivered(2).await, numbers(5));
     wait_until_gaps_close(&outboxd).await;
 }
@@ -214,6 +224,11 @@ async fn restored_tenant_sends_only_the_events_that_are_not_in_its_dump() {
         last += 4;
         tenants.run(&[insert(1, last, last)]).await;
         assert_eq!(tenants.delivered(1).await, numbers(last));
+        if postgres_version() < 15 {
+            let gap = wait_for_open_gap(&outboxd, "unknown").await;
+            assert!(gap.description.contains("PostgreSQL 14"), "{gap:?}");
+            return;
+        }
         assert!(comment::wait_until_none_is_open(database).await.is_null());
     }
     assert!(!reports_gap(&outboxd.log()), "{}", outboxd.log());

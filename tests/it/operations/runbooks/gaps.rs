@@ -4,10 +4,13 @@ use super::{keys, setup, wait_for_delivery};
 use crate::operations::gaps::{lose_event, wait_for_gap, wait_until_no_gap};
 use crate::support::database::TestDatabase;
 use crate::support::runbook::RunbookRunner;
-use crate::support::services::Services;
+use crate::support::services::{Services, skip_before_postgres};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gap_runbook_sends_events_and_closes_gaps() {
+    if skip_before_postgres(15) {
+        return;
+    }
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let setup = setup(&database);
     let outboxd = setup.start().await;

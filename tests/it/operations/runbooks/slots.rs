@@ -7,7 +7,9 @@ use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::runbook::RunbookRunner;
 use crate::support::service_bus::MockServiceBus;
-use crate::support::services::{DedicatedPostgres, Services, postgres_version};
+use crate::support::services::{
+    DedicatedPostgres, Services, postgres_version, skip_before_postgres,
+};
 use crate::support::{deduplicate, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,6 +40,9 @@ async fn inactive_slot_runbook_restores_delivery() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_slot_runbook_recovers_missing_events() {
+    if skip_before_postgres(15) {
+        return;
+    }
     let postgres = DedicatedPostgres::start_with(&["max_slot_wal_keep_size=1MB"]);
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
     let setup = setup(&database);
@@ -77,6 +82,9 @@ async fn lost_slot_runbook_recovers_missing_events() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_slot_runbook_supports_service_bus() {
+    if skip_before_postgres(15) {
+        return;
+    }
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let bus = MockServiceBus::start(&["--queue", &format!("{}.claim.events", database.name)]);
     let mut setup = Setup::new(&database);

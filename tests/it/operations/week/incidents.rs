@@ -78,10 +78,7 @@ async fn each_incident_pages_with_its_runbook() {
         .run(&[remove, insert(0, 2, 2), site.tenants.publish(0)])
         .await;
     assert_pages(&site, "gap_open", "gap").await;
-    wait_for_open_gap(&site.active, "missing")
-        .await
-        .run_command()
-        .assert_exit(0, &[]);
+    wait_for_open_gap(&site.active, "missing").await.repair();
     site.wait_for_pages(&[]).await;
 
     let drop_slot = format!(
