@@ -302,4 +302,16 @@ mod tests {
         assert!(!read(completed_snapshot).unwrap().in_snapshot);
         assert_eq!(read(br#"{"pos":4,"file":"mysql-bin.000003"}"#), None);
     }
+
+    #[test]
+    fn workers_offset_of_format_6_opens() {
+        let text = crate::model::stored_formats::read_sample("format-6-worker-offset.json");
+        let confirmed = Lsn::new(1_937_189_072);
+        let expected = DebeziumOffset {
+            processed: confirmed,
+            commit: Some(confirmed),
+            in_snapshot: false,
+        };
+        assert_eq!(read(text.as_bytes()), Some(expected));
+    }
 }

@@ -75,3 +75,28 @@ fn to_record(key: String, value: Option<Value>) -> ConfigRecord {
         value: value.map(|value| value.to_string().into_bytes()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::stored_formats::{assert_preserved, read_sample};
+
+    #[test]
+    fn status_of_format_6_opens_whole() {
+        let text = read_sample("format-6-status.json");
+        let mut value: Value = serde_json::from_str(&text).unwrap();
+        let record = to_record("status-connector-claims".to_owned(), Some(value.clone()));
+
+        let Some(("claims", Some((report, written_at)))) = decode(&record) else {
+            panic!("the record has no report");
+        };
+        assert_eq!(written_at, Duration::from_secs(1_798_800_101));
+
+        // A new record has a new time.
+        value["outboxd"]["written_at"].take();
+        let rewritten = encode_connector("claims", Some(&report)).value.unwrap();
+        let mut rewritten: Value = serde_json::from_slice(&rewritten).unwrap();
+        rewritten["outboxd"]["written_at"].take();
+        assert_preserved(&value.to_string(), &rewritten.to_string());
+    }
+}

@@ -36,7 +36,7 @@ fn configs_from_every_release_still_load() {
     let (workers, connectors): (Vec<_>, Vec<_>) = files
         .iter()
         .partition(|file| file.ends_with("worker.properties"));
-    assert!(connectors.len() >= 55, "{connectors:?}");
+    assert!(connectors.len() >= 68, "{connectors:?}");
     for connector in connectors {
         let text = std::fs::read_to_string(connector).unwrap();
         let is_json = connector.extension().is_some_and(|value| value == "json");

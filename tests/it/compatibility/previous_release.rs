@@ -4,8 +4,7 @@
 
 use std::path::PathBuf;
 
-use crate::guarantee::advice::Step;
-use crate::guarantee::deployment::{Deployment, OUTBOX, Rows, find_between};
+use crate::guarantee::deployment::{Deployment, OUTBOX, Rows};
 use crate::guarantee::relay::{Gap, Verdict};
 use crate::guarantee::source::{Loss, Publication, Wal};
 use crate::support::missing_events::reports_gap;
@@ -82,28 +81,15 @@ async fn rollouts_deliver_each_event_once_without_a_page(role: Role) {
     deployment.relay.setup.program = Release::Current.program();
     deployment.start().await;
 
-    // The previous release has recorded its position only for an owner.
-    if role == Role::Owner {
-        deployment.assert_delivered_without_page().await;
-        let log = deployment.relay.setup.combined_log();
-        assert!(!reports_gap(&log), "{log}");
-    } else {
-        assert_eq!(deployment.assert_gap_is_open().await.len(), 1);
-        deployment.repair_gaps().await;
-        assert!(deployment.read_missing().is_empty());
-        deployment.close_remaining_gaps();
-        deployment.assert_delivered().await;
-    }
+    deployment.assert_delivered_without_page().await;
+    let log = deployment.relay.setup.combined_log();
+    assert!(!reports_gap(&log), "{log}");
 }
 
 async fn open_gap_survives_rollouts(role: Role) {
     let ids = |gaps: Vec<Gap>| Vec::from_iter(gaps.iter().map(|gap| gap.id));
     let mut deployment = install_previous(role).await;
 
-    // The previous release stores a gap only for an owner.
-    if role != Role::Owner {
-        roll_to(&mut deployment, Release::Current, Rows::Kept).await;
-    }
     deployment.stop().await;
     deployment
         .write_and_lose(OUTBOX, 3, Rows::Kept, Loss::Bypassed)
@@ -114,9 +100,7 @@ async fn open_gap_survives_rollouts(role: Role) {
 
     for release in [Release::Current, Release::Previous, Release::Current] {
         roll_to(&mut deployment, release, Rows::Kept).await;
-        if release == Release::Current || role == Role::Owner {
-            assert_eq!(ids(deployment.assert_gap_is_open().await), opened);
-        }
+        assert_eq!(ids(deployment.assert_gap_is_open().await), opened);
     }
 
     deployment.repair_gaps().await;
@@ -140,24 +124,6 @@ async fn lose_slot_while_running(deployment: &mut Deployment) {
     deployment.source.execute(&admit).await;
 }
 
-/// Follows the page about a slot that has been read beyond the held position.
-async fn return_to_held_position(deployment: &mut Deployment) {
-    let find_page = |verdict: &Verdict| {
-        let mut problems = verdict.problems.iter();
-        let page = problems.find(|problem| problem.cause == "holding_slot_left");
-        page.map(|page| page.detail.clone())
-    };
-    let page = deployment
-        .relay
-        .wait_until("the held slot pages", find_page)
-        .await;
-    let sql = find_between(&page, "and run: */", "/* or").expect(&page);
-
-    let steps = [Step::Stop].into_iter().chain(Step::script(sql));
-    deployment.follow(steps.chain([Step::Start])).await;
-}
-
-/// The previous release would take a snapshot in a slot that it regards as its own, and then drop it.
 async fn rollback_keeps_the_position_that_is_held_for_a_lost_slot(role: Role) {
     let mut deployment = install_previous(role).await;
     roll_to(&mut deployment, Release::Current, Rows::Kept).await;
@@ -178,24 +144,12 @@ async fn rollback_keeps_the_position_that_is_held_for_a_lost_slot(role: Role) {
     deployment.write(OUTBOX, 3, Rows::Deleted).await;
 
     deployment.relay.setup.program = Release::Previous.program();
-    if role == Role::Owner {
-        let (code, log) = deployment.relay.setup.run_until_exit();
-        assert_eq!(code, 3, "{log}");
-    } else {
-        // It sees no state, so it makes a first start and sends every row, as it always has.
-        deployment.allow_duplicates();
-        deployment.start().await;
-        deployment.write(OUTBOX, 1, Rows::Kept).await;
-        deployment.wait_for_last_event().await;
-        deployment.stop().await;
-    }
+    let (code, log) = deployment.relay.setup.run_until_exit();
+    assert_eq!(code, 3, "{log}");
 
     deployment.relay.setup.program = Release::Current.program();
     deployment.write(OUTBOX, 1, Rows::Kept).await;
     deployment.start_with_printed_fix().await;
-    if role != Role::Owner {
-        return_to_held_position(&mut deployment).await;
-    }
 
     // No repair can send the deleted rows, so only the held position has them.
     deployment.repair_gaps().await;

@@ -428,24 +428,20 @@ async fn previous_release_beside_sharing_replicas_repeats_nothing() {
     let setup = sharing_worker(&database, 2).await;
     let mut previous = setup.clone();
     previous.program = program;
-    previous.environment.remove(SHARING_VARIABLE);
 
     let mut replicas = start_first(&previous, &database).await;
     let load = Load::start(&database, &NAMES).await;
-    for _ in 0..2 {
-        replicas.push(start_standby(&setup).await);
-    }
-    load.wait_for_progress().await;
-    assert_eq!(replicas.remove(0).process.stop().await, 0);
-    wait_for_balance(&replicas, 2).await;
 
-    // In a rollback, the old replica competes with the preferred one for each slot that gets free.
-    replicas.push(start_standby(&previous).await);
-    for _ in 0..2 {
+    // In the upgrade and in the rollback, both releases have a connector for a while.
+    for release in [&setup, &previous] {
+        replicas.push(release.start().await);
+        wait_for_balance(&replicas, 2).await;
         load.wait_for_progress().await;
+
         assert_eq!(replicas.remove(0).process.stop().await, 0);
+        wait_for_balance(&replicas, 2).await;
+        load.wait_for_progress().await;
     }
-    wait_for_balance(&replicas, 2).await;
 
     let (written, delivered) = load.finish().await;
     for records in delivered {

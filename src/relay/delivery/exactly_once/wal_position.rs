@@ -119,3 +119,21 @@ pub(super) fn parse(value: &[u8]) -> Result<Option<CommittedPosition>, Failure> 
     let fields = serde_json::from_slice(value).ok().filter(|_| is_streamed);
     Ok(fields.map(CommittedPosition::Debezium))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::stored_formats::{assert_preserved, read_sample};
+
+    #[test]
+    fn position_of_format_6_opens_whole() {
+        let text = read_sample("format-6-position.json");
+        let Some(CommittedPosition::Own(own)) = parse(text.as_bytes()).unwrap() else {
+            panic!("the position is not outboxd's");
+        };
+
+        let debezium = serde_json::from_str(&text).unwrap();
+        let rewritten = serialize(debezium, own).unwrap();
+        assert_preserved(&text, std::str::from_utf8(&rewritten).unwrap());
+    }
+}

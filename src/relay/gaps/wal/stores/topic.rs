@@ -481,4 +481,19 @@ mod tests {
         assert_eq!(gaps(&state.state).len(), 1);
         assert!(gaps(&state.amended(Some(amendment), &slot())).is_empty());
     }
+
+    #[test]
+    fn decisions_and_periods_of_format_6_open_whole() {
+        let text = read_sample("format-6-decisions.json");
+        let amendment = Entry::parse(&text, &slot());
+        assert_preserved(&text, &json!(amendment).to_string());
+
+        let text = amendment.decisions.unwrap();
+        let decisions: Decisions = serde_json::from_str(&text).unwrap();
+        assert_preserved(&text, &json!(decisions).to_string());
+
+        let text = read_sample("format-6-unverified.json");
+        let period: crate::relay::Gap = serde_json::from_str(&text).unwrap();
+        assert_preserved(&text, &json!(period).to_string());
+    }
 }
