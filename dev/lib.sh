@@ -46,7 +46,6 @@ ACTIONLINT_VERSION=1.7.12
 DENY_VERSION=0.19.0
 MUTANTS_VERSION=27.1.0
 DEFAULT_POSTGRES=17
-ALL_POSTGRES=(14 15 16 17 18)
 DEFAULT_MYSQL=8.4
 OLDER_KAFKA=(2.8 3.9)
 
@@ -107,10 +106,14 @@ if is_lean; then LEAN_JAVA=(-XX:+UseTransparentHugePages -XX:+UnlockDiagnosticVM
 
 is_x86_64() { [[ "$(uname -m)" = x86_64 ]]; }
 
+ALL_POSTGRES=(14 15 16 17 18)
+# Maven Central has no build of 19 for arm64.
+if is_x86_64; then ALL_POSTGRES+=(19); fi
+
 # postgres_package MAJOR: its line in dev/postgres-packages.
 postgres_package() {
   grep "^$1 $(uname -m) " "$DEV/postgres-packages" ||
-    die "PostgreSQL '$1' is not available for $(uname -m); supported versions: ${ALL_POSTGRES[*]}, on x86-64 and arm64"
+    die "PostgreSQL '$1' is not available for $(uname -m); supported versions: 14 to 18 on x86-64 and arm64, and 19 on x86-64"
 }
 
 # postgres_release MAJOR: the full version for a major one, pinned so that runs repeat.

@@ -1,4 +1,4 @@
--- Shows the lag of each logical replication slot. Works on PostgreSQL 14 to 18.
+-- Shows the lag of each logical replication slot. Works on PostgreSQL 14 to 19.
 --
 --   active       whether a consumer (outboxd) is connected
 --   wal_status   reserved or extended: healthy; unreserved: about to be invalidated; lost: the slot is

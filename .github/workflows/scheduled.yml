@@ -17,7 +17,7 @@ jobs:
       matrix:
         part: [versions, mysql, kafka, seeds, on-request, roles, upgrade, demos, snippets, lint, deny, minimum-rust]
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 300
     # The environment of ci.yml, which gives the reasons.
     container:
       image: rust:1.95-bookworm

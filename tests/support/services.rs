@@ -153,7 +153,7 @@ impl DedicatedPostgres {
         Self::start_version(postgres_version(), settings)
     }
 
-    /// Starts a server of the given major version, 14 to 18.
+    /// Starts a server of the given major version, 14 to 19.
     pub fn start_version(version: u32, settings: &[&str]) -> Self {
         let version = version.to_string();
         let dir = scratch_dir("pg");
