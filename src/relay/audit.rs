@@ -47,7 +47,7 @@ pub(super) use rows::id_column;
 pub(crate) use state::EventState;
 pub(crate) use trace::AvroValues;
 pub use trace::Place;
-pub(super) use verdict::Assumptions;
+pub(super) use verdict::{Assumptions, is_too_young_to_expire};
 
 use super::error::Failure;
 use super::replay::{Replay, Selection, StoredEvents};

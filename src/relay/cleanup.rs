@@ -32,7 +32,9 @@ use progress::TopicProgress;
 use survey::{CleanupSurveyor, CleanupTable};
 
 use super::audit::proof::connector_name;
-use super::audit::{CLOCK_SKEW_MS, READ_TIMEOUT, TIME_ZONE_MS, read_error, unix_millis};
+use super::audit::{
+    CLOCK_SKEW_MS, READ_TIMEOUT, TIME_ZONE_MS, is_too_young_to_expire, read_error, unix_millis,
+};
 use super::error::Failure;
 use crate::clock;
 use crate::config::{PoisonPolicy, PostgresSettings};
@@ -270,7 +272,8 @@ fn report_lost_records(
                     .is_some_and(|since| removed > since + CLOCK_SKEW_MS)
             }),
     };
-    if has_lost_records && !progress.has_reported_removal {
+    let may_have_expired = !is_too_young_to_expire(oldest_row.or(progress.until), state);
+    if has_lost_records && may_have_expired && !progress.has_reported_removal {
         progress.has_reported_removal = true;
         tracing::warn!(
             "Topic {topic} may no longer contain the records for some rows that are still in the outbox. Such rows \

@@ -126,6 +126,9 @@ pub(crate) struct TopicState {
     pub(crate) partitions: BTreeMap<i32, PartitionState>,
     /// Whether the topic is compacted, or `None` if the setting cannot be read.
     pub(crate) is_compacted: Option<bool>,
+    /// The age up to which the current settings keep every record. `None` if they cannot be read, or
+    /// if they also limit the topic's size.
+    pub(crate) retention: Option<Duration>,
 }
 
 /// The state of a partition at the time of a read.

@@ -1,11 +1,13 @@
 //! Tests of the verdicts on rows without a record, using a table in memory.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::ledger::NearMatch;
 use super::verdict::RowVerdict::{Delivered, Discarded, Missing, Unknown};
 use super::*;
-use crate::model::{Partitioner, RowChecksum};
+use crate::clock;
+use crate::model::{Partitioner, Record, RowChecksum};
 use crate::relay::event::event_from_row;
 use crate::relay::gaps::ledger::Skipped;
 use crate::relay::poll::tests::TestConnector;
@@ -157,6 +159,7 @@ fn judge_with(doubt: Option<Doubt>, row: &AuditedRow<'_>) -> RowVerdict {
     let topic = TopicState {
         partitions: BTreeMap::from([(0, partition)]),
         is_compacted: (!has(Doubt::MayBeCompacted)).then_some(has(Doubt::Compacted)),
+        retention: None,
     };
     let superseded = HashSet::from_iter((topic.is_compacted != Some(false)).then_some(row.digest));
     let topics = BTreeMap::from([(record.topic.to_owned(), topic)]);
@@ -204,6 +207,89 @@ async fn any_doubt_makes_a_row_neither_missing_nor_delivered() {
         ] {
             assert_eq!(judge_with(Some(doubt), &row), Unknown(doubt));
         }
+    };
+    rows::for_all_rows(&mut replay, check).await.unwrap();
+}
+
+const HOUR: Duration = Duration::from_secs(60 * 60);
+const WEEK: Option<Duration> = Some(HOUR.saturating_mul(7 * 24));
+
+fn hours_ago(hours: i64) -> i64 {
+    clock::unix_millis() - hours * 60 * 60 * 1000
+}
+
+/// Judges a row whose partition has no records left.
+fn judge_in_emptied_topic(
+    row: &AuditedRow<'_>,
+    retention: Option<Duration>,
+    assumptions: &Assumptions,
+) -> RowVerdict {
+    let partition = PartitionState {
+        removed_until: Some(i64::MAX),
+        ..PartitionState::default()
+    };
+    let topic = TopicState {
+        partitions: BTreeMap::from([(0, partition)]),
+        is_compacted: Some(false),
+        retention,
+    };
+
+    let judge = Judge {
+        assumptions,
+        fixed_partition: None,
+        partitioner: Partitioner::Java,
+        topics: Some(&BTreeMap::from([(String::new(), topic)])),
+        denied: &BTreeSet::new(),
+        are_dead_letters_denied: false,
+        superseded: &HashSet::new(),
+        by_content: &ContentMatches::default(),
+        trusts_time_column: false,
+        is_pending_known: true,
+        is_unsent: false,
+    };
+    judge.verdict(row, NearMatch::None)
+}
+
+#[tokio::test]
+async fn emptied_topic_excuses_only_rows_that_can_have_expired() {
+    let expired = Unknown(Doubt::Expired);
+    // The retention, the age of the row and of its record's own timestamp, and the verdict.
+    let cases = [
+        (WEEK, Some(0), None, Missing),
+        (WEEK, Some(41), None, Missing),
+        (WEEK, Some(42), None, expired),
+        (WEEK, None, None, expired),
+        (None, Some(0), None, expired),
+        (Some(HOUR / 2), Some(0), None, expired),
+        (Some(Duration::MAX), Some(47), None, Missing),
+        (Some(Duration::MAX), Some(48), None, expired),
+        (WEEK, Some(0), Some(1), Missing),
+        (WEEK, Some(0), Some(200), expired),
+        (WEEK, Some(200), Some(0), expired),
+        (WEEK, None, Some(0), expired),
+    ];
+
+    let (_, mut replay) = open(&[("7", "")]).await;
+    let check = |mut row: AuditedRow<'_>| {
+        for case @ (retention, row_age, record_age, expected) in cases {
+            row.output = RowOutput::Record(Record {
+                timestamp: record_age.map(hours_ago),
+                ..Record::EMPTY
+            });
+            let assumptions = Assumptions {
+                sent_after: row_age.map(hours_ago),
+                ..Assumptions::default()
+            };
+            let verdict = judge_in_emptied_topic(&row, retention, &assumptions);
+            assert_eq!(verdict, expected, "{case:?}");
+        }
+
+        let streamed = Assumptions {
+            sent_after: Some(hours_ago(0)),
+            streamed: IdSet::new(Vec::from_iter(row.row_hash)),
+            ..Assumptions::default()
+        };
+        assert_eq!(judge_in_emptied_topic(&row, WEEK, &streamed), Delivered);
     };
     rows::for_all_rows(&mut replay, check).await.unwrap();
 }

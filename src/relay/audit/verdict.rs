@@ -1,6 +1,7 @@
 //! Decides whether a row without a record is missing, or whether its delivery is unknown.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::time::Duration;
 
 use super::CLOCK_SKEW_MS;
 use super::content::{ContentMatches, row_content};
@@ -8,12 +9,19 @@ use super::ledger::NearMatch;
 use super::limits::AuditLimits;
 use super::proof::{Digest, is_uuid};
 use super::rows::{AuditedRow, RowOutput};
+use crate::clock;
 use crate::model::{Partitioner, Record};
 use crate::relay::error::Failure;
 use crate::relay::event::ids::IdSet;
 use crate::relay::gaps::ledger::Skipped;
 use crate::sink::{FixedPartition, TopicState};
 use crate::translate::avro::readable_text;
+
+/// The part of a topic's retention period in which a record cannot have expired. The rest is a margin,
+/// because the period may have been shorter when records were removed.
+const RETENTION_DIVISOR: u32 = 4;
+/// The age from which a record can have expired, however long the period is now.
+const MAX_YOUNG_AGE: Duration = Duration::from_secs(2 * 24 * 60 * 60);
 
 /// The result for a row that has no record and is not pending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -210,15 +218,20 @@ impl Judge<'_> {
             let earliest = self.earliest_time(row);
             let content = row_content(row, record);
             let has_similar = self.by_content.casts_doubt(record.topic, content, earliest);
-            may_have_expired(
+            let may_be_removed = may_be_removed(
                 record,
                 earliest,
                 topic,
                 self.fixed_partition,
                 self.partitioner,
-            )
-            .then_some(Doubt::Expired)
-            .or(has_similar.then_some(Doubt::WithoutId))
+            );
+            // Retention goes by the record's timestamp, which a column can set to an earlier time.
+            let timestamp = earliest.map(|time| time.min(record.timestamp.unwrap_or(time)));
+            // A streamed event had a record, even if something other than retention has removed it.
+            let is_excused = was_streamed || !is_too_young_to_expire(timestamp, topic);
+            (may_be_removed && is_excused)
+                .then_some(Doubt::Expired)
+                .or(has_similar.then_some(Doubt::WithoutId))
         } else {
             None
         };
@@ -258,7 +271,18 @@ impl Judge<'_> {
     }
 }
 
-fn may_have_expired(
+/// Returns whether the topic's retention cannot have removed a record with this timestamp or a later one.
+pub(in crate::relay) fn is_too_young_to_expire(timestamp: Option<i64>, topic: &TopicState) -> bool {
+    let (Some(timestamp), Some(retention)) = (timestamp, topic.retention) else {
+        return false;
+    };
+
+    let age = u64::try_from(clock::unix_millis().saturating_sub(timestamp)).unwrap_or(0);
+    Duration::from_millis(age) < MAX_YOUNG_AGE.min(retention / RETENTION_DIVISOR)
+}
+
+/// Returns whether the record can have been among those that are gone from the start of its partition.
+fn may_be_removed(
     record: &Record<'_>,
     earliest_time: Option<i64>,
     topic: &TopicState,
@@ -301,14 +325,14 @@ mod tests {
     use crate::sink::PartitionState;
 
     #[test]
-    fn record_may_have_expired_unless_it_is_newer_than_the_oldest_one() {
+    fn record_may_be_removed_unless_it_is_newer_than_the_oldest_one() {
         let state = |removed_until| PartitionState {
             removed_until,
             ..PartitionState::default()
         };
         let topic = TopicState {
             partitions: BTreeMap::from([(0, state(None)), (1, state(Some(100)))]),
-            is_compacted: Some(false),
+            ..TopicState::default()
         };
         for (partition, time, expected) in [
             (Some(0), Some(50), false),
@@ -323,7 +347,7 @@ mod tests {
                 partition,
                 ..Record::EMPTY
             };
-            let result = may_have_expired(&record, time, &topic, None, Partitioner::Java);
+            let result = may_be_removed(&record, time, &topic, None, Partitioner::Java);
             assert_eq!(result, expected, "{partition:?} {time:?}");
         }
     }

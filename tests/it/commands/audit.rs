@@ -174,7 +174,7 @@ async fn find_traces_event_from_row_to_topic_offset() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn audit_of_emptied_topic_reports_rows_as_unknown() {
+async fn emptied_topic_leaves_old_rows_unknown_and_young_ones_missing() {
     let (database, setup, mut outboxd) = Setup::start_with_one_event().await;
     assert_eq!(outboxd.stop().await, 0);
     let backdate = "UPDATE outbox SET created_at = now() - interval '30 days' RETURNING id::text";
@@ -192,13 +192,23 @@ async fn audit_of_emptied_topic_reports_rows_as_unknown() {
             database.name
         ))
         .await;
-    setup.run_command("audit", &["--all"]).assert_exit(
-        1,
-        &["missing        0\n", "unknown        4: their records may"],
-    );
     setup
         .run_command("find", &[&old])
         .assert_exit(1, &["its delivery is unknown"]);
+
+    let topic = format!("{}.claim.events", database.name);
+    for (size_limit, missing, unknown) in [("1048576", 0, 4), ("-1", 3, 1)] {
+        let kafka = &database.services.kafka;
+        topic::set_config(kafka, &topic, "retention.bytes", size_limit).await;
+
+        setup.run_command("audit", &["--all"]).assert_exit(
+            1,
+            &[
+                &format!("missing        {missing}\n"),
+                &format!("unknown        {unknown}: their records may"),
+            ],
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

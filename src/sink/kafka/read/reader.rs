@@ -210,17 +210,22 @@ impl KafkaReader {
 
     /// Returns the compaction setting of each topic, or of none if the request fails.
     pub(crate) async fn compaction(&self, topics: &[String]) -> BTreeMap<String, Compaction> {
-        let Ok(settings) = self.login.settings().await else {
-            return BTreeMap::new();
-        };
-        let results = admin::topic_settings(&settings, topics, self.timeout).await;
-        let results = results.inspect_err(|error| {
-            tracing::debug!("Cannot read the settings of the topics: {error}");
-        });
-        let configs = results.into_iter().flatten();
+        let configs = self.topic_settings(topics).await.into_iter();
         configs
             .map(|(topic, config)| (topic, compaction_of(&config)))
             .collect()
+    }
+
+    /// Returns the settings of each topic, or of none if the request fails.
+    async fn topic_settings(&self, topics: &[String]) -> BTreeMap<String, ResourceSettings> {
+        let Ok(settings) = self.login.settings().await else {
+            return BTreeMap::new();
+        };
+
+        let configs = admin::topic_settings(&settings, topics, self.timeout).await;
+        configs
+            .inspect_err(|error| tracing::debug!("Cannot read the settings of the topics: {error}"))
+            .unwrap_or_default()
     }
 
     /// Returns the `kafka-acls` command that allows this client to read these topics.
@@ -267,13 +272,16 @@ impl RecordSource for KafkaReader {
             let partitions = &mut topics.entry(topic).or_default().partitions;
             partitions.insert(number, cursor.state);
         }
+
         let names: Vec<String> = topics.keys().cloned().collect();
-        let compaction = self.compaction(&names).await;
+        let mut configs = self.topic_settings(&names).await;
         for (name, topic) in &mut topics {
-            topic.is_compacted = match compaction.get(name) {
-                Some(Compaction::Disabled) => Some(false),
-                Some(Compaction::Enabled { .. }) => Some(true),
-                Some(Compaction::Withheld) | None => None,
+            let config = configs.remove(name).unwrap_or_default();
+            topic.retention = retention_of(&config);
+            topic.is_compacted = match compaction_of(&config) {
+                Compaction::Disabled => Some(false),
+                Compaction::Enabled { .. } => Some(true),
+                Compaction::Withheld => None,
             };
         }
         Ok(topics)
@@ -304,6 +312,17 @@ fn compaction_of(config: &ResourceSettings) -> Compaction {
     }
 }
 
+/// See [`TopicState::retention`]. In both settings, a negative number means that there is no limit.
+fn retention_of(config: &ResourceSettings) -> Option<Duration> {
+    let number = |name: &str| config.get(name)?.parse::<i64>().ok();
+    if number("retention.bytes")? >= 0 {
+        return None;
+    }
+
+    let millis = u64::try_from(number("retention.ms")?);
+    Some(millis.map_or(Duration::MAX, Duration::from_millis))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -312,5 +331,25 @@ mod tests {
     fn compaction_is_unknown_if_the_settings_are_denied() {
         let denied = ResourceSettings::new();
         assert_eq!(compaction_of(&denied), Compaction::Withheld);
+    }
+
+    #[test]
+    fn retention_is_known_only_without_a_size_limit() {
+        for (millis, bytes, expected) in [
+            (Some("60000"), Some("-1"), Some(Duration::from_secs(60))),
+            (Some("-1"), Some("-1"), Some(Duration::MAX)),
+            (Some("60000"), Some("0"), None),
+            (Some("-1"), Some("1048576"), None),
+            (Some("60000"), None, None),
+            (Some("a week"), Some("-1"), None),
+            (None, Some("-1"), None),
+            (None, None, None),
+        ] {
+            let config = [("retention.ms", millis), ("retention.bytes", bytes)]
+                .into_iter()
+                .filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
+            let retention = retention_of(&config.collect());
+            assert_eq!(retention, expected, "{millis:?} {bytes:?}");
+        }
     }
 }

@@ -34,7 +34,13 @@ impl Records {
             Topic::Compacted | Topic::Overwritten => "compact",
             _ => "delete",
         };
-        topic::create_with_config(&kafka, &topic, 1, &[("cleanup.policy", policy)]).await;
+        // Only a size limit can remove records that are as young as these.
+        let size_limit = match case.topic {
+            Topic::Expired => "1073741824",
+            _ => "-1",
+        };
+        let config = [("cleanup.policy", policy), ("retention.bytes", size_limit)];
+        topic::create_with_config(&kafka, &topic, 1, &config).await;
         Self {
             reader: TopicReader::open(&kafka, &topic),
             kafka,
