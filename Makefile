@@ -34,7 +34,7 @@ it: ## runs the integration tests whose names contain T=name, such as T=commands
 	@$(if $(PG),OUTBOXD_TEST_PG_VERSION=$(PG)) dev/it $(T)
 
 test-full-size: ## runs the memory, reconnection and idle-outbox tests with the documented numbers of rows and rounds; not part of CI
-	@OUTBOXD_TEST_FULL_SIZE=1 $(if $(PG),OUTBOXD_TEST_PG_VERSION=$(PG)) dev/it log::memory:: log::reconnecting:: log::idle_outbox:: --show-output
+	@OUTBOXD_TEST_STALLS=0 OUTBOXD_TEST_FULL_SIZE=1 $(if $(PG),OUTBOXD_TEST_PG_VERSION=$(PG)) dev/it log::memory:: log::reconnecting:: log::idle_outbox:: --show-output
 
 # As it is written: a password can have a $.
 test-sqlserver: export OUTBOXD_TEST_SQLSERVER := $(value URL)
@@ -88,22 +88,22 @@ chaos: ## injects faults under load and checks that no event is lost: SEED=n (or
 		EXACTLY_ONCE="$(EXACTLY_ONCE)" dev/chaos
 
 exactly-once-kills: ## kills two replicas KILLS=200 times for each source, with and without exactly-once delivery, and counts duplicates; SEED=n repeats a run
-	@OUTBOXD_TEST_KILLS=$(or $(KILLS),200) $(if $(SEED),OUTBOXD_TEST_SEED=$(SEED)) dev/it exactly_once::kills:: --show-output
+	@OUTBOXD_TEST_STALLS=0 OUTBOXD_TEST_KILLS=$(or $(KILLS),200) $(if $(SEED),OUTBOXD_TEST_SEED=$(SEED)) dev/it exactly_once::kills:: --show-output
 
 exactly-once-faults: ## drops, delays or repeats FAULTS=200 transactional requests for each source, and counts missing and duplicated events; SEED=n changes their timing
-	@OUTBOXD_TEST_FAULTS=$(or $(FAULTS),200) $(if $(SEED),OUTBOXD_TEST_SEED=$(SEED)) dev/it exactly_once::late_requests::seeded --show-output
+	@OUTBOXD_TEST_STALLS=0 OUTBOXD_TEST_FAULTS=$(or $(FAULTS),200) $(if $(SEED),OUTBOXD_TEST_SEED=$(SEED)) dev/it exactly_once::late_requests::seeded --show-output
 
 exactly-once-large: ## kills a dist build halfway through an INSERT and a COPY of ROWS=1000000 rows, and checks for duplicates and the limit of 64 MiB
 	dev/install build
 	cargo build --profile dist
-	@OUTBOXD_TEST_ROWS=$(or $(ROWS),1000000) OUTBOXD_TEST_RELEASE_BINARY="$(CURDIR)/target/dist/outboxd" \
+	@OUTBOXD_TEST_STALLS=0 OUTBOXD_TEST_ROWS=$(or $(ROWS),1000000) OUTBOXD_TEST_RELEASE_BINARY="$(CURDIR)/target/dist/outboxd" \
 	  dev/it exactly_once::large:: --show-output --jobs 1
 
 rabbitmq-kills: ## kills a quorum queue's leader LEADER_KILLS=15 times and the relay RELAY_KILLS=35 times on three RabbitMQ nodes, and checks delivery; SEED=n changes their order
 	@LEADER_KILLS="$(LEADER_KILLS)" RELAY_KILLS="$(RELAY_KILLS)" SEED="$(SEED)" dev/rabbitmq-kills
 
 mysql-kills: ## kills the relay KILLS=100 times on MySQL, with rotations, migrations and a failover, and checks delivery; SEED=n changes the times
-	@OUTBOXD_TEST_KILLS=$(or $(KILLS),100) $(if $(SEED),OUTBOXD_TEST_SEED=$(SEED)) dev/it mysql::kills:: --show-output
+	@OUTBOXD_TEST_STALLS=0 OUTBOXD_TEST_KILLS=$(or $(KILLS),100) $(if $(SEED),OUTBOXD_TEST_SEED=$(SEED)) dev/it mysql::kills:: --show-output
 
 gaps: ## checks gap detection in CASES=300 combinations of tables, topics and incidents, starting at SEED=0, and in EVENTS=50 ordinary events; 0 skips either; ROLE=owner, topic or publication gives all the same role
 	dev/install

@@ -5,6 +5,8 @@
 //! The `FAILPOINTS` variable configures them: `after-enqueue=500*off->return` ignores 500 hits and
 //! crashes on the next one (see the `fail` crate for the syntax). At the same points,
 //! `1*panic(TEXT)` panics once, and `sleep(MILLISECONDS)` blocks the thread.
+//!
+//! `OUTBOXD_TEST_STALLS=1` enables every [`Stall`], whatever `FAILPOINTS` says.
 
 /// A point at which the process can crash, as if by `kill -9`.
 #[derive(Debug, Clone, Copy)]
@@ -33,9 +35,30 @@ pub(super) enum CrashPoint {
     BeforeHeartbeat,
 }
 
+/// A pause between two signals, so that a test fails if it waits for the first and relies on the second.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Stall {
+    /// The HTTP port is open, and the connector has not registered the metrics of its source.
+    Metrics,
+    /// Consumers can read a record, and its acknowledgement has not been applied.
+    Acknowledgement,
+    /// A lost slot has been reported, and no position is held.
+    HeldPosition,
+    /// The connector is no longer ready, and is not yet reported as paused.
+    Pause,
+}
+
 #[cfg(feature = "failpoints")]
 mod points {
-    use super::CrashPoint;
+    use std::sync::LazyLock;
+    use std::sync::atomic::{AtomicU64, Ordering};
+    use std::time::Duration;
+
+    use super::{CrashPoint, Stall};
+
+    const STALL_DURATION: Duration = Duration::from_millis(500);
+    /// The number of times that a process stalls at each point, so that a test under load still ends.
+    const MAX_STALLS: u64 = 10;
 
     /// Enables failpoints for the lifetime of the process. Call before any connector runs.
     pub(crate) fn arm() -> impl Sized {
@@ -63,9 +86,19 @@ mod points {
         if is_reached(name) {
             if matches!(point, CrashPoint::DuringCommit) {
                 // Another thread sends the request, which may or may not arrive in this time.
-                std::thread::sleep(std::time::Duration::from_micros(fastrand::u64(..1000)));
+                std::thread::sleep(Duration::from_micros(fastrand::u64(..1000)));
             }
             std::process::abort();
+        }
+    }
+
+    pub(crate) fn stall_before(point: Stall) {
+        static IS_ENABLED: LazyLock<bool> =
+            LazyLock::new(|| std::env::var("OUTBOXD_TEST_STALLS").is_ok_and(|value| value == "1"));
+        static HITS: [AtomicU64; 4] = [const { AtomicU64::new(0) }; 4];
+
+        if *IS_ENABLED && HITS[point as usize].fetch_add(1, Ordering::Relaxed) < MAX_STALLS {
+            std::thread::sleep(STALL_DURATION);
         }
     }
 
@@ -80,11 +113,13 @@ mod points {
 
 #[cfg(not(feature = "failpoints"))]
 mod points {
-    use super::CrashPoint;
+    use super::{CrashPoint, Stall};
 
     pub(crate) const fn arm() -> impl Sized {}
 
     pub(crate) const fn maybe_crash(_: CrashPoint) {}
+
+    pub(crate) const fn stall_before(_: Stall) {}
 
     pub(crate) const fn acknowledges_on_enqueue() -> bool {
         false
@@ -95,5 +130,5 @@ mod points {
     }
 }
 
-pub(crate) use points::arm;
 pub(super) use points::{acknowledges_on_enqueue, maybe_crash, withholds_event};
+pub(crate) use points::{arm, stall_before};

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::backoff::Backoff;
 use super::error::{Failure, RunFailure};
+use super::failpoint::{self, Stall};
 use super::stop::Stop;
 
 use crate::clock;
@@ -129,6 +130,7 @@ async fn wait_while_paused<'c>(relay: &mut impl Relay<'c>, desired_state: Desire
         relay.describe_pause(),
         config.name
     );
+    failpoint::stall_before(Stall::Pause);
     status.set_paused();
 
     tokio::select! {

@@ -16,6 +16,7 @@ use crate::config::Connector;
 use crate::convert::STACK_BYTES;
 use crate::ops::ConnectorStatus;
 use crate::panics::{Panic, PanicWatch};
+use crate::relay::failpoint::{self, Stall};
 use crate::relay::{Failure, ProcessMode, RunFailure, Stop, recovery_command};
 
 /// The time that a connector has to close its connections, after its shutdown timeout.
@@ -129,6 +130,7 @@ impl ConnectorThread {
             .build()
             .map_err(lacks_resources)?;
 
+        failpoint::stall_before(Stall::Metrics);
         let stop = Stop::new(self.stop.clone(), self.config.delivery.shutdown_timeout);
         let relay = run(&self.config, &stop, &self.status, self.process_mode);
         let relay = Box::pin(relay.instrument(self.span()));

@@ -4,7 +4,7 @@ use super::Delivery;
 use crate::clock;
 use crate::model::UnsentReason;
 use crate::relay::error::Failure;
-use crate::relay::failpoint::{self, CrashPoint};
+use crate::relay::failpoint::{self, CrashPoint, Stall};
 
 impl Delivery {
     /// Applies all available delivery reports to the window, which may advance the
@@ -65,6 +65,9 @@ impl Delivery {
     /// Acknowledges or fails each reported record in the window.
     fn apply_reports(&mut self) -> Result<(), Failure> {
         let reports = &mut self.connection.taken_reports;
+        if !reports.is_empty() {
+            failpoint::stall_before(Stall::Acknowledgement);
+        }
         self.monitoring.spans.on_reports(reports);
 
         for report in reports.drain(..) {

@@ -20,6 +20,7 @@ use crate::model::{Cause, ErrorClass, Problem, SlotName, advice};
 use crate::ops::ConnectorStatus;
 use crate::relay::delivery::exactly_once::Guarantee;
 use crate::relay::error::Failure;
+use crate::relay::failpoint::{self, Stall};
 use crate::relay::gaps::wal::{Gaps, Stored};
 use crate::source::postgres::{
     FirstStartFacts, SlotFacts, SlotSession, SnapshotMode, SourceError, SourceOptions, StreamFacts,
@@ -153,6 +154,7 @@ impl SlotRecovery<'_> {
         tracing::warn!(cause = %Cause::PositionLost, "{detail}.");
         self.status
             .report_waiting(Problem::new(Cause::PositionLost, detail));
+        failpoint::stall_before(Stall::HeldPosition);
 
         let create = self.database.create_named_slot(&name, source.failover);
         match create.await {
