@@ -250,21 +250,28 @@ async fn unsuitable_server_settings_are_reported() {
     let (code, log) = setup.run_until_exit();
     let mut errors = warnings_and_errors(&log);
     errors.retain(|line| line.contains("wal_level is replica"));
-    assert_eq!((code, errors.len()), (3, 1), "{log}");
-    assert!(log.contains("wal_level = 'logical'"), "{log}");
+    // From PostgreSQL 19, a logical slot raises the level by itself.
+    let is_level_refused = version < 19;
+    let expected = (3, usize::from(is_level_refused));
+    assert_eq!((code, errors.len()), expected, "{log}");
+    let has_fix = log.contains("wal_level = 'logical'");
+    assert_eq!(has_fix, is_level_refused, "{log}");
+
     let output = check(&setup);
     output.assert_exit(
         3,
         &[
             &format!("ok: PostgreSQL {version}"),
-            "error: wal_level is replica",
-            "ALTER SYSTEM SET wal_level = 'logical'",
             "max_replication_slots=1",
             "warning: max_slot_wal_keep_size is -1",
             "warning: wal_sender_timeout is 0",
             "every commit in the database would wait for the broker",
         ],
     );
+    if is_level_refused {
+        let fix = "ALTER SYSTEM SET wal_level = 'logical'";
+        output.assert_exit(3, &["error: wal_level is replica", fix]);
+    }
     if version >= 18 {
         output.assert_exit(3, &["warning: idle_replication_slot_timeout is"]);
     }

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::support::database::{OUTBOX_DDL, TestDatabase, connect, execute};
 use crate::support::outboxd::Setup;
-use crate::support::services::Services;
+use crate::support::services::{Services, postgres_version};
 
 fn status_json(setup: &Setup) -> Value {
     let output = setup.run_command("status", &["--json"]);
@@ -33,13 +33,12 @@ async fn upgrade_is_safe_only_without_pending_events() {
     );
     assert_eq!(outboxd.stop().await, 0);
 
-    // Backslash handling depends on this setting, which can be set per database.
-    database
-        .execute(&format!(
-            "ALTER DATABASE {} SET standard_conforming_strings = off",
-            database.name
-        ))
-        .await;
+    // Backslash handling depends on this setting, which can be set per database before PostgreSQL 19.
+    if postgres_version() < 19 {
+        let name = &database.name;
+        let sql = format!("ALTER DATABASE {name} SET standard_conforming_strings = off");
+        database.execute(&sql).await;
+    }
     database.insert_event("CLM-2", "{}").await;
     database.insert_event("CLM-3", "{}").await;
     database.execute("UPDATE outbox SET type = 'changed'").await;

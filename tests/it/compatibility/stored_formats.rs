@@ -122,6 +122,8 @@ async fn earlier_record_opens_gap_that_survives_downgrade() {
             .await
             .unwrap();
         let comment = read_comment(&database).await;
+        // PostgreSQL 19 pads the text of an LSN with zeros, and outboxd does not.
+        let position = recorded.position;
         assert!(
             comment.contains(&format!(" {key}={position} ")),
             "{comment}"
