@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::mark::mark_at;
+use super::mark::{mark_at, surviving_mark};
 use super::tracker::Tracker;
 use super::{Gaps, Stored};
 use crate::model::{Xid, list_names};
@@ -208,8 +208,8 @@ impl Gaps {
         let gap = Gap {
             id,
             cause,
+            since: surviving_mark(&note.since, &now),
             system: now.reads.system,
-            since: note.since.clone(),
             until_xid: now.next_xid.0,
             until_time: Some(now.time),
             // The logical decoding messages were lost with the position, which the audit must know.

@@ -1,6 +1,7 @@
 //! What a process has seen or stored must neither hide a loss nor suggest one.
 
 use super::*;
+use crate::relay::gaps::wal::mark::{mark_at, surviving_mark};
 
 impl Server {
     fn check_unpublished(&mut self, process: &mut Tracker) {
@@ -9,6 +10,7 @@ impl Server {
         if process.due_interruption().is_some() {
             let checkpoint = self.stored.gaps.checkpoint.as_mut().unwrap();
             checkpoint.fingerprint.clone_from(&process.fingerprint);
+            process.ledger.on_saved(self.stored.clone(), &[]);
         }
     }
 
@@ -166,4 +168,18 @@ fn mark_from_before_a_restore_hides_no_change_to_the_publication() {
     server.republish_outbox();
     assert_eq!(server.observe(&mut process(2), START), [false]);
     server.assert_gap_covers(lost);
+}
+
+#[test]
+fn mark_that_a_failover_has_cut_off_has_no_transaction() {
+    let mut now = Server::new(true).now;
+    now.activity.since = now.reads.since;
+    let mark = mark_at(&now, None);
+
+    // This recovery is older than the mark.
+    now.recovery_end = Some(Lsn::new(mark.lsn - 1));
+    assert_eq!(surviving_mark(&mark, &now), mark);
+
+    now.reads.since += 1;
+    assert_eq!(surviving_mark(&mark, &now).xid, None);
 }
