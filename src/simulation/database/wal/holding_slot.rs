@@ -45,7 +45,11 @@ impl State {
 
         let rows = self.existing_rows(held);
         for (_, row) in &rows {
-            if self.catalog.published(row.table).is_some() {
+            // The start opens the gap of a lost slot once it finds the new one.
+            let mut bypassed = self.bypassed.iter();
+            let awaits_gap = !self.world.options.has_snapshot
+                && bypassed.any(|(_, other)| other.number == row.number);
+            if self.catalog.published(row.table).is_some() && !awaits_gap {
                 self.world.on_confirmed(row.number);
             }
         }

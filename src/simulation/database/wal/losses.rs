@@ -44,7 +44,9 @@ impl State {
     /// Records that a table has been added to the connector's list.
     pub(super) fn on_listed(&mut self, table: usize) {
         let unreadable = self.unreadable_events(|row| row.table == table);
-        if !self.was_listed[table] {
+        // A table that was never published is new to the connector, even if it was briefly listed.
+        let is_new = !self.world.options.has_snapshot && self.catalog.published(table).is_none();
+        if !self.was_listed[table] || is_new {
             self.world.excuse("predate their outbox", &unreadable);
         }
 
