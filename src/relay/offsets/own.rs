@@ -64,6 +64,7 @@ fn resume_after(confirmed: Lsn, micros: i64) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::stored_formats::read_sample;
     use crate::relay::wal::findings::samples;
 
     const POSITION: Lsn = Lsn::new(800);
@@ -81,6 +82,17 @@ mod tests {
             (json!({"file": "b.1", "pos": 4, "ts_sec": 0}), false),
         ] {
             assert_eq!(is_own(&offset), expected, "{offset}");
+        }
+    }
+
+    #[test]
+    fn workers_offsets_of_format_6_and_format_7_are_own() {
+        let mut source = samples::config().source;
+        source.database = "claims".to_owned();
+        source.slot = crate::model::SlotName::new("claims").unwrap();
+        for name in ["format-6-worker-offset.json", "format-7-worker-offset.json"] {
+            let found = find_own_position(read_sample(name).as_bytes(), &source);
+            assert_eq!(found, Some(Lsn::new(1_937_189_072)), "{name}");
         }
     }
 

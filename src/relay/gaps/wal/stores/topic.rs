@@ -483,6 +483,14 @@ mod tests {
     }
 
     #[test]
+    fn gaps_of_format_7_open_whole() {
+        let text = read_sample("format-7-gaps.json");
+        let gaps: crate::relay::gaps::wal::stored::CommentGaps =
+            serde_json::from_str(&text).unwrap();
+        assert_preserved(&text, &json!(gaps).to_string());
+    }
+
+    #[test]
     fn decisions_and_periods_of_format_6_open_whole() {
         let text = read_sample("format-6-decisions.json");
         let amendment = Entry::parse(&text, &slot());
