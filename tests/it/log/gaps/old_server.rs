@@ -50,18 +50,20 @@ async fn frozen_rows_and_publication_are_not_taken_for_new() {
     let warnings = warnings_and_errors(&outboxd.log());
     assert!(!warnings.concat().contains("was changed"), "{warnings:?}");
 
+    let audit_since = |xid: &str| {
+        let arguments = ["--since-xid", xid, "--json"];
+        fixture.setup.run_command("audit", &arguments)
+    };
+    let audit = audit_since(&recent);
+    let report: Value = serde_json::from_str(&audit.stdout).expect("JSON");
+    assert!(
+        report["delivered"] == 1 && report["missing"] == 0,
+        "{audit}"
+    );
+
     // A transaction that has not begun has written nothing.
-    let future = (recent.parse::<u32>().unwrap() + 1_000).to_string();
-    for (xid, expected) in [(&recent, 1), (&future, 0)] {
-        let audit = fixture
-            .setup
-            .run_command("audit", &["--since-xid", xid, "--json"]);
-        let report: Value = serde_json::from_str(&audit.stdout).expect("JSON");
-        assert!(
-            report["delivered"] == expected && report["missing"] == 0,
-            "{audit}"
-        );
-    }
+    let future = recent.parse::<u32>().unwrap() + 1_000;
+    audit_since(&future.to_string()).assert_exit(1, &["no outbox row matches"]);
 
     // After an update, nothing but their age tells the old rows from those of the gap.
     assert_eq!(outboxd.stop().await, 0);

@@ -1,5 +1,7 @@
 //! A gap whose events cannot be proven stays open, and nothing is sent on a guess.
 
+use std::time::Duration;
+
 use tokio_postgres::NoTls;
 
 use super::fixture::{Fixture, Role, insert, keys, pause};
@@ -54,6 +56,32 @@ async fn table_that_keeps_no_rows_proves_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn older_rows_do_not_vouch_for_deleted_ones() {
     assert_deleted_rows_are_unknown(true, "rows have been deleted since the gap began").await;
+}
+
+/// A session reports at most once a second, so the statistics always lack its latest rows.
+#[tokio::test(flavor = "multi_thread")]
+async fn unreported_inserts_do_not_offset_a_deleted_row() {
+    let fixture = Fixture::new().await;
+    let mut outboxd = fixture.start_with_checkpoint().await;
+    fixture.deliver("older").await;
+    pause(&mut outboxd).await;
+    let delete = "DELETE FROM outbox WHERE aggregate_id = 'lost-1'";
+    fixture
+        .run_unpublished(&format!("{}; {delete}", insert("lost", 1)))
+        .await;
+    fixture.wait_for_counter("n_tup_del", 1).await;
+
+    let session = fixture.database.open_session().await;
+    tokio::spawn(async move {
+        let mut pace = tokio::time::interval(Duration::from_millis(50));
+        while session.batch_execute(&insert("later", 2)).await.is_ok() {
+            pace.tick().await;
+        }
+    });
+    outboxd.send_control("resume").await;
+
+    let gap = wait_for_open_gap(&outboxd, "unknown").await;
+    gap.run_command().assert_exit(1, &["outboxd gaps close"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -225,8 +225,8 @@ async fn restored_tenant_sends_only_the_events_that_are_not_in_its_dump() {
         tenants.run(&[insert(1, last, last)]).await;
         assert_eq!(tenants.delivered(1).await, numbers(last));
         if postgres_version() < 15 {
-            let gap = wait_for_open_gap(&outboxd, "unknown").await;
-            assert!(gap.description.contains("PostgreSQL 14"), "{gap:?}");
+            // Its statistics prove nothing, which leaves an unverified period.
+            assert!(comment::wait_until_none_is_open(database).await.is_object());
             return;
         }
         assert!(comment::wait_until_none_is_open(database).await.is_null());

@@ -19,7 +19,7 @@ use crate::relay::gaps::wal::{Gaps, WalStore};
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::source::postgres::{
-    Database, OrderFacts, OutboxFacts, RowCondition, StoredRow, TableActivity, not_written_by,
+    Database, Observation, OrderFacts, OutboxFacts, RowCondition, StoredRow, not_written_by,
     written_before,
 };
 
@@ -130,9 +130,7 @@ impl GapAudit {
         let (mut may_be_older, doubt, range) = match &gap.scope {
             Some(scope) => {
                 let range = (scope.first_xid, Some(scope.last_xid.wrapping_add(1)));
-                // Earlier releases trusted the statistics of PostgreSQL 14.
-                let doubt = scope.doubt.clone().or(find_blind_spot(&database).await?);
-                (scope.may_be_older, doubt, Some(range))
+                (scope.may_be_older, scope.doubt.clone(), Some(range))
             }
             None => {
                 let changes = Changes::of_gap(&gap, &now.activity);
@@ -149,6 +147,12 @@ impl GapAudit {
                 (may_be_older, doubt, range)
             }
         };
+        // Any other reason says more. Without one, a new outbox is no cause for a page.
+        let blind_spot = find_blind_spot(&database).await?;
+        let is_doubt_unfounded =
+            doubt.is_none() && blind_spot.is_some() && gap.has_backfill(BackfillState::Sent);
+        let doubt = doubt.or(blind_spot);
+
         restrict(&mut rows, range, &gap);
         if gap.has_backfill(BackfillState::Sent) {
             // The broker has acknowledged every row that still existed.
@@ -171,6 +175,7 @@ impl GapAudit {
         let assumptions = assume(config, &gap, &skipped, may_be_older, stream);
         let mut result = Self {
             doubt,
+            is_doubt_unfounded,
             scope: gap.scope.clone(),
             omitted_rows,
             ..Self::compare(&events, rows, &assumptions, on_missing).await?
@@ -180,7 +185,7 @@ impl GapAudit {
             result.doubt = auditor.wait_for_reports(config).await?;
             result.is_provisional = result.doubt.is_some();
             if !result.is_provisional {
-                let recheck = result.recheck(config, &gap, &outboxes, &now.activity, limits);
+                let recheck = result.recheck(config, &gap, &outboxes, &now, limits);
                 Box::pin(recheck).await?;
             }
         }
@@ -188,8 +193,8 @@ impl GapAudit {
             // A scope would hide the other rows, or the complete statistics, from later audits.
             _ if omitted_rows.is_some() || result.is_provisional => {}
             (Some(scope), _) if result.audit.row_count < scope.rows => {
-                let reason =
-                    "some of its rows have been deleted or updated since it was first audited";
+                let reason = "some of its rows have been deleted or updated since it was first audited, and only an \
+                              audit with --all finds the updated ones";
                 result.doubt.get_or_insert_with(|| reason.to_owned());
             }
             (None, Some(range)) if stream.is_some() && !result.missing.is_empty() => {
@@ -216,22 +221,23 @@ impl GapAudit {
         config: &PostgresSettings,
         gap: &Gap,
         outboxes: &[OutboxFacts],
-        earlier: &TableActivity,
+        earlier: &Observation,
         limits: Option<AuditLimits>,
     ) -> Result<(), Failure> {
         let database = Database::connect(&config.source).await?;
         let now = database.observe(&config.source, &ids(outboxes)).await?;
-        if now.activity == *earlier {
+        if now.activity == earlier.activity {
             return Ok(());
         }
 
         let changes = Changes::of_gap(gap, &now.activity);
         let rows = open_rows(config, &[], false).await?;
         let tables = (&database, outboxes, &rows);
-        self.doubt = find_doubt(config, gap, tables, &changes, now.next_xid, limits).await?;
+        // A later row may not be in the statistics yet, and would then offset a deleted one.
+        self.doubt = find_doubt(config, gap, tables, &changes, earlier.next_xid, limits).await?;
 
         // An updated row has left the range of transactions that was compared. A backfill has no range.
-        let was_rewritten = Changes::of_gap(gap, earlier).may_have_rewritten;
+        let was_rewritten = Changes::of_gap(gap, &earlier.activity).may_have_rewritten;
         if self.doubt.is_none()
             && changes.may_have_rewritten
             && !was_rewritten

@@ -6,7 +6,6 @@
 use std::collections::HashMap;
 
 use super::sample::find_tails;
-use super::statistics::find_blind_spot;
 use crate::config::PostgresSettings;
 use crate::model::{Operations, Xid};
 use crate::relay::audit::AuditLimits;
@@ -127,12 +126,7 @@ pub(super) async fn find_doubt(
     {
         return Ok(Some(reason));
     }
-    if let Some(reason) = find_deletions(gap, (database, rows), changes, next_xid, limits).await? {
-        return Ok(Some(reason));
-    }
-
-    // This comes last, because the other reasons say more.
-    Ok(find_blind_spot(database).await?)
+    find_deletions(gap, (database, rows), changes, next_xid, limits).await
 }
 
 /// Returns a reason if the gap may contain events from outside the tables that still exist.
