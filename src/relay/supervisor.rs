@@ -272,7 +272,7 @@ impl Retries<'_> {
                 let delay = self.reconnects.next(RetryDelay::Short);
                 delay.saturating_sub(duration).max(Backoff::INITIAL_DELAY)
             }
-            // The server may still be read-only, or another replica has won the race for the slot.
+            // The server may still be read-only.
             (Cause::Other, Failure::Database(_)) if is_cheap => {
                 self.reconnects.next(RetryDelay::Short)
             }

@@ -26,6 +26,7 @@ use skip::{LastDeliveredRow, Skip};
 #[derive(Debug, Clone)]
 pub(crate) struct WalOrigin {
     pub(crate) system: SystemIdentity,
+    pub(crate) database: String,
     pub(crate) slot: String,
     /// The slots from whose position it has continued.
     pub(crate) former_slots: Vec<String>,
@@ -330,6 +331,7 @@ impl Journal for WalJournal {
         let own = OwnFields {
             system_id: self.origin.system.system_id.clone(),
             timeline: self.origin.system.timeline,
+            database: Some(self.origin.database.clone()),
             slot: self.origin.slot.clone(),
             commit_lsn: begin.final_lsn.offset(),
             xid: begin.xid.0,

@@ -46,6 +46,8 @@ pub(super) struct OwnFields {
     pub(super) system_id: String,
     #[serde(rename = "outboxd_timeline")]
     pub(super) timeline: u32,
+    #[serde(rename = "outboxd_database", skip_serializing_if = "Option::is_none")]
+    pub(super) database: Option<String>,
     #[serde(rename = "outboxd_slot")]
     pub(super) slot: String,
     #[serde(rename = "outboxd_commit_lsn")]

@@ -69,7 +69,9 @@ impl Gaps {
         let recall = timeout(FORMER_TIMEOUT, self.recall_own_offset(database));
         recall.await.unwrap_or_else(|_| {
             let topic = self.0.config.offsets.position_topic();
-            Err(Failure::NotYet(format!("topic {topic} is unavailable")))
+            Err(Failure::NotYet(format!(
+                "topic {topic} is unavailable or slow"
+            )))
         })?;
         Ok(Vec::from_iter(self.tracker().gap_after_own_offset(now)))
     }

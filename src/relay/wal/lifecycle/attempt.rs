@@ -71,6 +71,7 @@ impl WalRelay<'_> {
         }
         let origin = WalOrigin {
             system,
+            database: source.database.clone(),
             slot: source.slot.to_string(),
             former_slots: self.gaps.former_slots(),
             start: prepared.start,

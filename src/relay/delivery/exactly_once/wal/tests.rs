@@ -34,6 +34,7 @@ fn origin(timeline: u32, wal_end: u64) -> WalOrigin {
             timeline,
             wal_end: Lsn::new(wal_end),
         },
+        database: "claims".to_owned(),
         slot: "outbox".to_owned(),
         former_slots: Vec::new(),
         start: Lsn::new(100),
@@ -122,7 +123,8 @@ fn stored_format_is_stable() {
     let position: Value = serde_json::from_slice(&position_after(5)).unwrap();
     let expected = json!({
         "lsn": 210, "lsn_proc": 210, "lsn_commit": 208, "messageType": "INSERT", "txId": 300, "ts_usec": 300,
-        "outboxd_format": 1, "outboxd_system": "7", "outboxd_timeline": 1, "outboxd_slot": "outbox",
+        "outboxd_format": 1, "outboxd_system": "7", "outboxd_timeline": 1,
+        "outboxd_database": "claims", "outboxd_slot": "outbox",
         "outboxd_commit_lsn": 300, "outboxd_xid": 300, "outboxd_commit_time": 300, "outboxd_checksum": 0,
         "outboxd_row_lsn": 250, "outboxd_rows": 1, "outboxd_start_lsn": 100,
     });

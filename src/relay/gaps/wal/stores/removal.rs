@@ -64,7 +64,7 @@ impl WalStore {
             }
             keys
         };
-        // Only its tag shows the database of an exactly-once position.
+        // Up to 0.1.5, only its tag shows the database of an exactly-once position.
         let is_trace_of_slot = |offset: &[u8]| {
             let mut guarantee = guarantee.iter();
             find_own_position(offset, &config.source).is_some()
