@@ -47,6 +47,32 @@ fn loser_of_a_race_for_the_slot_is_only_a_standby() {
 }
 
 #[test]
+fn winner_that_stops_right_after_a_race_leaves_its_final_position() {
+    for options in pairs() {
+        check(
+            options,
+            &[Fault::Restart, Fault::LostPosition],
+            async |run| {
+                for round in 1..=5 {
+                    run.start(0);
+                    run.start(1);
+                    run.deliver(&[deleted("k")]).await;
+                    run.stop().await;
+                    assert_eq!(run.database.definite_gaps(), 0, "round {round}");
+                }
+
+                run.commit(&[deleted("k")]).await;
+                run.database.inject(Fault::LostPosition);
+                run.start(0);
+                run.start(1);
+                run.finish().await;
+                assert_ne!(run.database.definite_gaps(), 0);
+            },
+        );
+    }
+}
+
+#[test]
 fn slot_that_is_advanced_past_a_blocker_opens_a_gap() {
     for options in pairs() {
         for blocker in [oversized("k"), routed(INVALID_ROUTE, "k")] {

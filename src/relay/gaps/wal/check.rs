@@ -7,6 +7,7 @@ use tokio::time::{sleep, timeout};
 
 use super::stored::PublicationCheckpoint;
 use super::stores::Access;
+use super::tracker::outdates;
 use super::{Gaps, Occasion, State, Stored, Tracker, WalStore};
 use crate::clock;
 use crate::model::{Cause, ErrorChain, Lsn, Timestamp};
@@ -261,8 +262,10 @@ impl Gaps {
         let change = |stored: &mut Stored| {
             self.tracker().adopt_interruption(stored);
             let writer = stored.gaps.checkpoint.as_ref().map(|old| old.writer);
-            // A final position is wrong once another process has started.
-            if !record.is_last || writer.is_none_or(|writer| writer == checkpoint.writer) {
+            let has_successor = writer.is_some_and(|writer| writer != checkpoint.writer)
+                && !stored.record.iter().any(|other| outdates(&record, other));
+            // A final position is wrong once another process has started from it.
+            if !record.is_last || !has_successor {
                 stored.gaps.checkpoint = Some(checkpoint.clone());
                 stored.record = Some(record.clone());
                 let start = stored.gaps.moved_back_from.max(moved_back_from);

@@ -17,6 +17,7 @@ use interruption::Interruptions;
 use operations::TrackedOperations;
 pub(in crate::relay) use outboxes::Exclusion;
 use outboxes::TrackedOutboxes;
+pub(super) use reader::outdates;
 use reader::{KnownSlotPosition, Phase, Reader};
 
 use super::mark::mark_at;
@@ -195,6 +196,7 @@ impl Tracker {
         if let Some(record) = record
             && (checkpoint.is_some() || previous.record.as_ref() != Some(record))
             && self.phase.is_idle()
+            && !self.anchor.own().is_some_and(|own| outdates(own, record))
         {
             self.passed.get_or_insert_with(|| GapBoundary {
                 xid: Some(record.oldest_running.0),
@@ -241,6 +243,7 @@ impl Tracker {
         }
         self.note_interruption(reader, now);
 
+        let previous = self.fingerprint.clone();
         let opened = match publication {
             Some(publication) if reader == Reader::ThisProcess => {
                 let mut opened = self.check_coverage(now);
@@ -259,6 +262,11 @@ impl Tracker {
             self.checkpoint_target = Some(now.log_end.offset());
         }
         self.follow_reader(reader, slot, publication, now);
+
+        // A change without a gap may be a removal that the last inspection came too early to see.
+        if opened.is_empty() && previous.is_some() && previous != self.fingerprint {
+            self.ahead = None;
+        }
         opened
     }
 

@@ -41,8 +41,17 @@ impl Tracker {
     /// Notes the last inspection in the fingerprint.
     pub(in crate::relay::gaps::wal) fn note_unpublished(&mut self) {
         let is_new = std::mem::take(&mut self.interruptions.is_new);
-        if let Some(known) = &mut self.fingerprint {
-            known.is_interrupted |= is_new;
+        let Some(known) = self.fingerprint.as_mut().filter(|_| is_new) else {
+            return;
+        };
+        known.is_interrupted = true;
+
+        // Only a later inspection vouches for a mark, and a standby moves its marks without any.
+        self.ahead = None;
+        if self.anchor.own().is_none()
+            && let Some(checkpoint) = self.stored_checkpoint()
+        {
+            self.passed = Some(checkpoint.mark.clone());
         }
     }
 

@@ -119,6 +119,64 @@ fn final_position_no_longer_counts_once_another_process_has_started() {
 }
 
 #[test]
+fn record_of_a_race_loser_does_not_displace_the_final_position() {
+    let mut server = Server::new(true);
+    let (mut winner, mut loser) = (process(1), process(2));
+    server.observe(&mut winner, START);
+    server.observe(&mut loser, START);
+    winner.on_connected(1);
+    server.set_holder(Some(1));
+    server.deliver();
+
+    winner.on_disconnected(server.slot().confirmed);
+    server.set_holder(None);
+    winner.load(server.stored.clone(), true);
+    assert!(winner.final_checkpoint(&server.now).is_some());
+}
+
+#[test]
+fn mark_of_a_standby_does_not_shorten_an_interruption() {
+    let mut server = Server::new(true);
+    let _reader = server.run();
+    let mut standby = process(2);
+    let lost = server.commit();
+    for _ in 0..3 {
+        server.deliver();
+        server.observe(&mut standby, CHECK);
+    }
+
+    server.set_holder(None);
+    server.check_unpublished(&mut standby);
+    standby.set_unpublished(false);
+    assert_eq!(server.observe(&mut standby, TAKEOVER), [false]);
+    server.assert_gap_covers(lost);
+}
+
+#[test]
+fn removal_between_inspection_and_start_is_in_the_gap() {
+    for is_seen in [true, false] {
+        let mut server = Server::new(true);
+        let first = server.run();
+        server.stop(first);
+
+        server.publication().entries.clear();
+        server.publication().fingerprint.entries = 0;
+        let lost = server.commit();
+        let mut process = process(2);
+        assert!(server.observe(&mut process, START).is_empty());
+        process.on_disconnected(Lsn::ZERO);
+        if is_seen {
+            server.check_unpublished(&mut process);
+            process.set_unpublished(false);
+        }
+
+        server.republish_outbox();
+        server.observe(&mut process, START);
+        server.assert_gap_covers(lost);
+    }
+}
+
+#[test]
 fn own_offset_opens_a_gap_only_without_a_record_and_for_another_position() {
     for (has_record, offset, expected) in [(false, 500, 1), (false, 1000, 0), (true, 500, 0)] {
         let mut server = Server::new(true);
