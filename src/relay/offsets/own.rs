@@ -63,11 +63,27 @@ fn resume_after(confirmed: Lsn, micros: i64) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
+    use crate::config::{Environment, load_connector};
     use crate::model::stored_formats::read_sample;
-    use crate::relay::wal::findings::samples;
 
     const POSITION: Lsn = Lsn::new(800);
+
+    fn source() -> SourceOptions {
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("connectors/claims-outbox.json");
+        let overrides = [
+            "bootstrap.servers=localhost:9092",
+            "database.dbname=claims",
+            "database.user=relay",
+            "database.password=secret",
+            "slot.name=claims",
+        ]
+        .map(str::to_owned);
+        let loaded = load_connector(&file, None, &overrides, &Environment::default()).unwrap();
+        loaded.config.into_postgres().unwrap().source
+    }
 
     #[test]
     fn offsets_of_every_release_and_source_have_the_right_author() {
@@ -87,9 +103,7 @@ mod tests {
 
     #[test]
     fn workers_offsets_of_format_6_and_format_7_are_own() {
-        let mut source = samples::config().source;
-        source.database = "claims".to_owned();
-        source.slot = crate::model::SlotName::new("claims").unwrap();
+        let source = source();
         for name in ["format-6-worker-offset.json", "format-7-worker-offset.json"] {
             let found = find_own_position(read_sample(name).as_bytes(), &source);
             assert_eq!(found, Some(Lsn::new(1_937_189_072)), "{name}");
@@ -98,7 +112,7 @@ mod tests {
 
     #[test]
     fn own_offset_counts_only_for_the_database_and_slot_that_it_names() {
-        let source = samples::config().source;
+        let source = source();
         let (database, slot) = (source.database.as_str(), source.slot.as_str());
         for (offset, expected) in [
             (worker_offset(POSITION, database, slot), Some(POSITION)),

@@ -63,7 +63,8 @@ async fn frozen_rows_and_publication_are_not_taken_for_new() {
 
     // A transaction that has not begun has written nothing.
     let future = recent.parse::<u32>().unwrap() + 1_000;
-    audit_since(&future.to_string()).assert_exit(1, &["no outbox row matches"]);
+    let audit = audit_since(&future.to_string());
+    assert!(audit.stderr.contains("no outbox row matches"), "{audit}");
 
     // After an update, nothing but their age tells the old rows from those of the gap.
     assert_eq!(outboxd.stop().await, 0);

@@ -501,7 +501,7 @@ mod tests {
         assert_preserved(&text, &json!(decisions).to_string());
 
         let text = read_sample("format-6-unverified.json");
-        let period: crate::relay::Gap = serde_json::from_str(&text).unwrap();
+        let period: crate::relay::gaps::ledger::Gap = serde_json::from_str(&text).unwrap();
         assert_preserved(&text, &json!(period).to_string());
     }
 }
