@@ -97,7 +97,8 @@ mod points {
             LazyLock::new(|| std::env::var("OUTBOXD_TEST_STALLS").is_ok_and(|value| value == "1"));
         static HITS: [AtomicU64; 4] = [const { AtomicU64::new(0) }; 4];
 
-        if *IS_ENABLED && HITS[point as usize].fetch_add(1, Ordering::Relaxed) < MAX_STALLS {
+        let hits = HITS.get(point as usize).filter(|_| *IS_ENABLED);
+        if hits.is_some_and(|hits| hits.fetch_add(1, Ordering::Relaxed) < MAX_STALLS) {
             std::thread::sleep(STALL_DURATION);
         }
     }

@@ -17,6 +17,8 @@ EXEMPT = [
     "SELECT name, pg_catalog.pg_get_expr(r.prqual",
     # The setting synchronized_standby_slots needs PostgreSQL 17.
     "WITH preceding AS",
+    # Only the statistics of PostgreSQL 15 and later are worth waiting for.
+    "pg_catalog.split_part(l.virtualxid",
     # Only printed, as a suggested fix.
     "DISABLE ROW LEVEL SECURITY",
     # Part of the Rust API, but not called by outboxd.

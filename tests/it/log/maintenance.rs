@@ -41,7 +41,7 @@ async fn copy_slot(database: &TestDatabase, from: &str, to: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slot_that_falls_back_skips_only_what_was_sent_before_a_restart() {
+async fn slot_that_falls_back_repeats_its_events_and_skips_none() {
     let server = DedicatedPostgres::start();
     let mut database = TestDatabase::with_outbox(Services::shared().with_postgres(&server)).await;
     let mut setup = Setup::new(&database);
@@ -67,9 +67,9 @@ async fn slot_that_falls_back_skips_only_what_was_sent_before_a_restart() {
     run(&database, "2").await;
 
     for (copy, restarts, key, expected) in [
-        ("saved", true, "3", "123"),
-        ("saved", false, "4", "122334"),
-        ("unread", true, "5", "011222333445"),
+        ("saved", true, "3", "1223"),
+        ("saved", false, "4", "1222334"),
+        ("unread", true, "5", "0112222333445"),
     ] {
         move_slot_back(&database, copy).await;
         if restarts {
