@@ -89,11 +89,8 @@ impl KnownSlotPosition {
     }
 }
 
-/// Returns whether a final position is newer than another process's record. The loser of a race for the
-/// slot has recorded its start too, whereas a successor starts at the final position.
+/// Returns whether a final position is newer than another process's record. A predecessor or the loser of
+/// a race can have written late, whereas a successor starts at the final position.
 pub(in crate::relay::gaps::wal) fn outdates(own: &SlotRecord, other: &SlotRecord) -> bool {
-    own.is_last
-        && !other.is_last
-        && other.reads.since == own.reads.since
-        && other.confirmed < own.confirmed
+    own.is_last && other.reads.since == own.reads.since && other.confirmed < own.confirmed
 }

@@ -119,19 +119,22 @@ fn final_position_no_longer_counts_once_another_process_has_started() {
 }
 
 #[test]
-fn record_of_a_race_loser_does_not_displace_the_final_position() {
-    let mut server = Server::new(true);
-    let (mut winner, mut loser) = (process(1), process(2));
-    server.observe(&mut winner, START);
-    server.observe(&mut loser, START);
-    winner.on_connected(1);
-    server.set_holder(Some(1));
-    server.deliver();
+fn late_record_of_another_process_does_not_displace_the_final_position() {
+    for is_last in [false, true] {
+        let mut server = Server::new(true);
+        let (mut winner, mut loser) = (process(1), process(2));
+        server.observe(&mut winner, START);
+        server.observe(&mut loser, START);
+        server.stored.record.as_mut().unwrap().is_last = is_last;
+        winner.on_connected(1);
+        server.set_holder(Some(1));
+        server.deliver();
 
-    winner.on_disconnected(server.slot().confirmed);
-    server.set_holder(None);
-    winner.load(server.stored.clone(), true);
-    assert!(winner.final_checkpoint(&server.now).is_some());
+        winner.on_disconnected(server.slot().confirmed);
+        server.set_holder(None);
+        winner.load(server.stored.clone(), true);
+        assert!(winner.final_checkpoint(&server.now).is_some());
+    }
 }
 
 #[test]
