@@ -82,7 +82,7 @@ mod tests {
         ]
         .map(str::to_owned);
         let loaded = load_connector(&file, None, &overrides, &Environment::default()).unwrap();
-        loaded.config.into_postgres().unwrap().source
+        SourceOptions::clone(&loaded.config.into_postgres().unwrap().source)
     }
 
     #[test]
