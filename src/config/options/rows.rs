@@ -30,7 +30,7 @@ pub(in crate::config) static ROWS: &[OptionRow] = &{
 };
 
 /// All known options. Names and defaults follow Debezium 3.6 (`PostgresConnector.config()`,
-/// `EventRouterConfigDefinition`), Kafka Connect 4.4 and librdkafka 2.12.
+/// `EventRouterConfigDefinition`), Kafka Connect 4.4 and librdkafka 2.16.
 #[expect(clippy::indexing_slicing, reason = "evaluated at compile time")]
 pub static OPTIONS: &[KnownOption] = &{
     let mut options = [ROWS[0].option; ROWS.len()];

@@ -475,11 +475,11 @@ async fn assert_delivered_in_order(batch: &str, responses: &[RDKafkaRespErr]) ->
 }
 
 /// In librdkafka before 2.12, errors that the relay can encounter leave the producer unusable or
-/// abort the process.
+/// abort the process. Before 2.14.2, a group's member can crash if it closes without a coordinator.
 #[test]
-fn librdkafka_version_is_at_least_2_12() {
+fn librdkafka_version_is_at_least_2_14_2() {
     let (number, text) = rdkafka::util::get_rdkafka_version();
-    assert!(number >= 0x020c_0000, "{text}");
+    assert!(number >= 0x020e_0200, "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -40,7 +40,7 @@ pub(in crate::sink::kafka) async fn check_transactions(
         is_own_position,
         evidence: TransactionEvidence::default(),
     };
-    match KafkaReader::open(kafka, CHECK_TIMEOUT, None).await {
+    match KafkaReader::open(kafka, CHECK_TIMEOUT).await {
         Ok(reader) => {
             checker.probe_transactions(options).await;
             checker.probe_topic(reader, topic).await;

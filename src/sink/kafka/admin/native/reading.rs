@@ -117,7 +117,7 @@ impl Request<'_> {
 
     /// Asks one broker to describe a group, and returns only the outcome.
     ///
-    /// The broker is named, because librdkafka 2.12's own search for the coordinator can release a request
+    /// The broker is named, because librdkafka 2.16's own search for the coordinator can release a request
     /// twice, or never. A query for the group's offsets can even crash a client that has no group.
     pub(in crate::sink::kafka) fn describe_group(
         self,
