@@ -218,6 +218,11 @@ impl Gaps {
         self.0.proven.send_replace(None);
     }
 
+    /// Records that another relay has won the race for the slot.
+    pub(in crate::relay) fn on_slot_taken(&self) {
+        self.tracker_for_change().on_slot_taken();
+    }
+
     /// Records a streamed event of this transaction.
     pub(in crate::relay) fn on_event(&self, transaction: Begin, event: IdHash) {
         let mut tracker = self.tracker();

@@ -14,8 +14,8 @@ use crate::model::{Cause, ErrorChain, Lsn, Timestamp};
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{Gap, GapKind, Skipped};
 use crate::source::postgres::{
-    Observation, PublicationFingerprint, STATS_DELAY, SlotRecord, SlotSession, SourceError,
-    TimelineSwitch, ignore_deferrable_error,
+    Observation, STATS_DELAY, SlotRecord, SlotSession, SourceError, TimelineSwitch,
+    ignore_deferrable_error,
 };
 
 /// The timeout for storing the final position.
@@ -156,9 +156,11 @@ impl Gaps {
         occasion: Occasion,
     ) -> Result<(), SourceError> {
         let write = async {
-            let interrupted = self.tracker().due_interruption();
-            if let Some(fingerprint) = interrupted {
-                self.save_interruption(database, fingerprint).await?;
+            let interruption = self.tracker().due_interruption();
+            if let Some(interruption) = interruption {
+                let change = |stored: &mut Stored| interruption.add_to(stored);
+                self.store().amend(database, change).await?;
+                self.tracker_for_change().ledger.on_written(change);
             }
             let due = self.tracker().due_checkpoint(occasion);
             match due {
@@ -259,6 +261,7 @@ impl Gaps {
         let gaps = self.tracker().ledger.unstored.clone();
         let period = self.tracker().ledger.unverified.clone();
         let moved_back_from = self.tracker().moved_back_from.map(Lsn::offset);
+        let covered = self.tracker().covered_note();
         let change = |stored: &mut Stored| {
             self.tracker().adopt_interruption(stored);
             let writer = stored.gaps.checkpoint.as_ref().map(|old| old.writer);
@@ -270,6 +273,9 @@ impl Gaps {
                 stored.record = Some(record.clone());
                 let start = stored.gaps.moved_back_from.max(moved_back_from);
                 stored.gaps.moved_back_from = start.filter(|lsn| record.confirmed.offset() < *lsn);
+            }
+            if stored.gaps.unpublished == covered {
+                stored.gaps.unpublished = None;
             }
             stored.is_marked |= self.0.needs_marker.load(Ordering::Relaxed);
             gaps.iter().for_each(|gap| stored.gaps.put(gap));
@@ -285,23 +291,6 @@ impl Gaps {
         let is_saved = |own: &mut Gap| Some(&*own) == period.as_ref();
         self.tracker().ledger.unverified.take_if(is_saved);
         self.publish();
-        Ok(())
-    }
-
-    /// Stores that the publication was found unusable after it had this fingerprint.
-    async fn save_interruption(
-        &self,
-        database: &dyn SlotSession,
-        fingerprint: PublicationFingerprint,
-    ) -> Result<(), SourceError> {
-        let change = |stored: &mut Stored| {
-            let checkpoint = stored.gaps.checkpoint.as_mut();
-            if let Some(known) = checkpoint.and_then(|it| it.fingerprint.as_mut()) {
-                known.is_interrupted |= *known == fingerprint;
-            }
-        };
-        self.store().amend(database, change).await?;
-        self.tracker_for_change().ledger.on_written(change);
         Ok(())
     }
 

@@ -73,7 +73,11 @@ impl Gaps {
                 "topic {topic} is unavailable or slow"
             )))
         })?;
-        Ok(Vec::from_iter(self.tracker().gap_after_own_offset(now)))
+
+        let tracker = self.tracker();
+        let mut gaps = Vec::from_iter(tracker.gap_after_own_offset(now));
+        gaps.extend(tracker.early_interruption_gap(now, &gaps));
+        Ok(gaps)
     }
 
     /// Returns whether a stored or rehearsed gap says that this table's events still bypass the stream.

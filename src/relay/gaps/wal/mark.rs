@@ -22,13 +22,13 @@ pub(super) fn mark_at(now: &Observation, previous: Option<&GapBoundary>) -> GapB
     }
 }
 
-/// Returns the mark, or only its time if a failover or a restore has cut off the WAL before it. Later
-/// transactions then reuse IDs from before the mark.
+/// Returns the mark, or only its time if a failover or a restore may have cut off the WAL before it.
+/// Later transactions then reuse IDs from before the mark. The server shows where only its last recovery
+/// has ended, so any recovery counts, and a mark without statistics cannot rule one out.
 pub(super) fn surviving_mark(mark: &GapBoundary, now: &Observation) -> GapBoundary {
     let mut activity = mark.activity.iter();
     let has_recovered = !activity.any(|activity| activity.since == now.reads.since);
-    let recovery_end = now.recovery_end.filter(|_| has_recovered);
-    if mark.lsn <= recovery_end.unwrap_or(now.log_end).offset() {
+    if !has_recovered && mark.lsn <= now.log_end.offset() {
         return mark.clone();
     }
 

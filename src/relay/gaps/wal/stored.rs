@@ -69,6 +69,17 @@ pub(crate) struct CommentGaps {
     /// has passed it. A standby never moves its copy of a slot back, so it can be anywhere up to there.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) moved_back_from: Option<u64>,
+    /// Kept until the first reader has opened its gap.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) unpublished: Option<UnpublishedNote>,
+}
+
+/// The outboxes that were found unpublished before there was a checkpoint, as with Debezium's slot.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct UnpublishedNote {
+    /// The publication's OID. The note says nothing about another one.
+    pub(super) publication: u32,
+    pub(super) tables: Vec<String>,
 }
 
 /// The position to which 0.1.5 advances a slot that has fallen back. It is kept but never used, because
@@ -216,9 +227,13 @@ impl Stored {
         fingerprint.is_some_and(|fingerprint| fingerprint.is_interrupted)
     }
 
-    /// Returns whether this has nothing but the marker and the connector.
+    /// Returns whether this has nothing but the marker, the connector and the note of a refused start.
     pub(in crate::relay) fn is_blank(&self) -> bool {
-        self.record.is_none() && self.gaps == CommentGaps::default()
+        let blank = CommentGaps {
+            unpublished: self.gaps.unpublished.clone(),
+            ..CommentGaps::default()
+        };
+        self.record.is_none() && self.gaps == blank
     }
 
     /// Returns whether the state is outside its publication's comment, where 0.1.4 does not update it.

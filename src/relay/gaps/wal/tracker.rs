@@ -149,11 +149,23 @@ impl Tracker {
     pub(super) fn on_disconnected(&mut self, confirmed: Lsn) {
         match self.phase {
             Phase::Streaming { .. } => self.anchor.leave_at(confirmed),
+            // This start has replaced a final position, and has not moved the slot.
+            Phase::Connecting {
+                was_final: true, ..
+            } => self.anchor.leave_at(Lsn::ZERO),
             Phase::Connecting { .. } => self.anchor.disown(),
             Phase::Idle { .. } => {}
         }
         let last_pid = self.phase.pid();
         self.phase = Phase::Idle { last_pid };
+    }
+
+    /// Records that another relay has won the race for the slot.
+    pub(super) fn on_slot_taken(&mut self) {
+        if let Phase::Connecting { was_final, .. } = &mut self.phase {
+            *was_final = false;
+        }
+        self.on_disconnected(Lsn::ZERO);
     }
 
     /// Excludes rows that cleanup has deleted, and therefore proven, from later statistics.
@@ -166,6 +178,7 @@ impl Tracker {
 
     /// Takes over what other processes have written since the comment was last read.
     pub(super) fn load(&mut self, stored: Stored, can_store: bool) {
+        self.hand_over_early_interruption();
         self.adopt_interruption(&stored);
         let previous = self.ledger.load(stored, can_store);
         self.drop_repeated_losses();
@@ -249,6 +262,7 @@ impl Tracker {
                 let mut opened = self.check_coverage(now);
                 opened.extend(self.check_publication(publication, now, predates_slot, slot_gap));
                 opened.extend(self.check_exclusions(now));
+                opened.extend(self.check_early_interruption(now, &opened));
                 opened
             }
             // Any other process only needs a first fingerprint, with which to compare later.

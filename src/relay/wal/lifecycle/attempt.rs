@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use super::WalRelay;
 use crate::config::PostgresSettings;
-use crate::model::{Lsn, list_names};
+use crate::model::list_names;
 use crate::relay::delivery::exactly_once::WalOrigin;
 use crate::relay::delivery::heartbeat::Heartbeats;
 use crate::relay::delivery::{Delivery, DeliveryHealth};
@@ -175,7 +175,7 @@ impl WalRelay<'_> {
                 outcome => return outcome,
             }
             self.has_stood_by = true;
-            self.gaps.on_disconnected(Lsn::ZERO);
+            self.gaps.on_slot_taken();
             sleep(LOST_RACE_DELAY).await;
         }
     }

@@ -241,6 +241,31 @@ async fn unlogged_outbox_is_reported_at_once_and_gets_a_gap_afterwards() {
     assert_eq!(wait_for_open_gap(&outboxd, "missing").await.missing, 3);
 }
 
+/// As at a takeover from Debezium, there is no checkpoint with which to compare.
+#[tokio::test(flavor = "multi_thread")]
+async fn outbox_that_was_unlogged_before_the_first_stream_gets_one_gap() {
+    let connector = Connector::new(Role::WithTopic).await;
+    let setup = &connector.setup;
+    let publish_all = "DROP PUBLICATION $N; CREATE PUBLICATION $N FOR ALL TABLES";
+    let unlog = "ALTER TABLE outbox SET UNLOGGED";
+    connector
+        .execute(&[DROP_SLOT, publish_all, CREATE_SLOT, unlog, WRITE])
+        .await;
+    assert_eq!(setup.run_until_exit().0, 3);
+
+    connector.execute(&["ALTER TABLE outbox SET LOGGED"]).await;
+    connector.assert_list(1, EXPECTED);
+    let outboxd = setup.start().await;
+    // Debezium may have sent the rows long ago.
+    wait_for_open_gap(&outboxd, "unknown").await;
+
+    connector.end(outboxd, End::Stop).await;
+    assert_eq!(
+        connector.status(1)["expected_gaps"],
+        Value::Array(Vec::new())
+    );
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn outbox_recreated_and_published_late() {
     let recreate = "ALTER TABLE outbox RENAME TO old; CREATE TABLE outbox (LIKE old INCLUDING ALL);

@@ -25,6 +25,11 @@ pub(super) fn merge(current: &Stored, formers: &[Stored]) -> Stored {
         .owner
         .or_else(|| all().find_map(|stored| stored.owner.clone()));
     merged.gaps.exactly_once = all().any(|stored| stored.gaps.exactly_once);
+    // A former store keeps its note after a reader has opened the gap.
+    let unhandled = formers.iter().filter(|_| !latest.has_checkpoint());
+    merged.gaps.unpublished = std::iter::once(current)
+        .chain(unhandled)
+        .find_map(|stored| stored.gaps.unpublished.clone());
 
     let is_closed = |gap: &Gap| all().any(|stored| has_closed(stored, gap));
     merged.gaps.open.retain(|gap| !is_closed(gap));

@@ -14,7 +14,7 @@ impl State {
 
     /// Returns whether a slot has existed, or a first start has begun.
     pub(crate) fn has_begun(&self) -> bool {
-        self.stored.is_marked || !self.stored.is_blank()
+        self.stored.is_marked || !self.stored.is_blank() || self.stored.gaps.unpublished.is_some()
     }
 
     /// Returns the slots from whose position the connector has continued.

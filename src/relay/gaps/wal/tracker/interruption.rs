@@ -2,15 +2,15 @@
 //!
 //! The catalog need not show it afterwards: neither an UNLOGGED table nor an exclusion from a publication
 //! for all tables leaves a row behind. The process that has seen it may never read the slot again, so
-//! the note is stored with the publication's fingerprint.
+//! the note is stored: with the publication's fingerprint, or by itself before the first checkpoint.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use super::outboxes::describe_exclusion;
 use super::{Reader, Tracker};
 use crate::model::{RelationId, TableName};
-use crate::relay::gaps::ledger::Gap;
-use crate::relay::gaps::wal::Stored;
+use crate::relay::gaps::ledger::{Gap, GapBoundary};
+use crate::relay::gaps::wal::stored::{Stored, UnpublishedNote};
 use crate::source::postgres::{Observation, ObservedPublication, PublicationFingerprint};
 
 /// What inspections have found, and the fingerprint does not say yet.
@@ -21,6 +21,32 @@ pub(super) struct Interruptions {
     is_new: bool,
     /// The single outboxes that were excluded while no relay was there to open their gap.
     unattended: HashSet<TableName>,
+    /// What this process has found before the first checkpoint, until the store has it.
+    early: Option<UnpublishedNote>,
+    /// The stored note for which this process has opened a gap.
+    covered: Option<UnpublishedNote>,
+}
+
+/// An interruption that has yet to be stored.
+#[derive(Debug, PartialEq, Eq)]
+pub(in crate::relay::gaps::wal) enum Interruption {
+    BeforeCheckpoint(UnpublishedNote),
+    /// The publication was found unusable after it had this fingerprint.
+    AfterCheckpoint(PublicationFingerprint),
+}
+
+impl Interruption {
+    pub(in crate::relay::gaps::wal) fn add_to(&self, stored: &mut Stored) {
+        match self {
+            Self::BeforeCheckpoint(note) => stored.gaps.unpublished = Some(note.clone()),
+            Self::AfterCheckpoint(fingerprint) => {
+                let checkpoint = stored.gaps.checkpoint.as_mut();
+                if let Some(known) = checkpoint.and_then(|it| it.fingerprint.as_mut()) {
+                    known.is_interrupted |= known == fingerprint;
+                }
+            }
+        }
+    }
 }
 
 impl Tracker {
@@ -48,10 +74,13 @@ impl Tracker {
 
         // Only a later inspection vouches for a mark, and a standby moves its marks without any.
         self.ahead = None;
-        if self.anchor.own().is_none()
-            && let Some(checkpoint) = self.stored_checkpoint()
-        {
+        if self.anchor.own().is_some() {
+            return;
+        }
+        if let Some(checkpoint) = self.stored_checkpoint() {
             self.passed = Some(checkpoint.mark.clone());
+        } else if self.anchor().is_some() {
+            self.passed = Some(GapBoundary::default());
         }
     }
 
@@ -66,6 +95,9 @@ impl Tracker {
         let has_left_no_trace = current == self.fingerprint.as_ref()
             && self.interruptions.unattended.iter().any(has_ended);
         self.interruptions.is_new |= has_left_no_trace || current.is_none();
+        if let Some(current) = current.filter(|_| self.interruptions.is_new) {
+            self.note_early_interruption(current);
+        }
         self.note_unpublished();
 
         let names = self.tables.iter().map(|(_, name)| name);
@@ -75,6 +107,82 @@ impl Tracker {
                 && !self.has_ongoing_gap(name)
         });
         self.interruptions.unattended = unattended.cloned().collect();
+    }
+
+    /// Notes the last inspection by itself, if the next reader would have no fingerprint that says it.
+    fn note_early_interruption(&mut self, current: &PublicationFingerprint) {
+        let may_be_succeeded = self.ledger.can_store() && self.anchor.own().is_none();
+        if self.stored_checkpoint().is_some() || self.fingerprint.is_some() && !may_be_succeeded {
+            return;
+        }
+
+        let (publication, _) = current.publication;
+        let mut tables = self.early_tables(publication);
+        tables.extend(self.tables.iter().map(|(_, name)| name.to_string()));
+        self.interruptions.early = Some(UnpublishedNote {
+            publication,
+            tables: Vec::from_iter(tables),
+        });
+    }
+
+    fn stored_note(&self) -> Option<&UnpublishedNote> {
+        self.ledger.stored()?.gaps.unpublished.as_ref()
+    }
+
+    /// Leaves this process's note to the store, if that has it. Another process may then open its gap.
+    pub(super) fn hand_over_early_interruption(&mut self) {
+        if self.interruptions.early.as_ref() == self.stored_note() {
+            self.interruptions.early = None;
+        }
+    }
+
+    /// Returns the tables that any process has found missing from this publication, and that need a gap.
+    fn early_tables(&self, publication: u32) -> BTreeSet<String> {
+        let Interruptions { early, covered, .. } = &self.interruptions;
+        let stored = self
+            .stored_note()
+            .filter(|it| Some(*it) != covered.as_ref());
+        let notes = early.iter().chain(stored);
+        let notes = notes.filter(|note| note.publication == publication);
+        notes.flat_map(|note| note.tables.clone()).collect()
+    }
+
+    /// Returns the gap of an interruption from before the first checkpoint, once it has ended. Its start
+    /// is unknown. `opened` are the other gaps of this observation.
+    pub(in crate::relay::gaps::wal) fn early_interruption_gap(
+        &self,
+        now: &Observation,
+        opened: &[Gap],
+    ) -> Option<Gap> {
+        let (publication, _) = self.usable_publication(now)?.fingerprint.publication;
+        let noted = self.early_tables(publication);
+        let is_as_wide = |gap: &&Gap| !gap.is_tentative && gap.since == GapBoundary::default();
+        let has_other_gap = |name: &TableName| {
+            let mut others = opened.iter().filter(is_as_wide);
+            others.any(|gap| gap.covers(name)) || self.outboxes.is_excluded(name)
+        };
+
+        let names = self.tables.iter().map(|(_, name)| name);
+        let missed = names.filter(|name| !has_other_gap(name));
+        let missed = missed.map(ToString::to_string);
+        bypass_gap(missed.filter(|name| noted.contains(name)).collect())
+    }
+
+    /// Opens that gap, and returns it.
+    pub(super) fn check_early_interruption(
+        &mut self,
+        now: &Observation,
+        opened: &[Gap],
+    ) -> Option<Gap> {
+        let gap = self.early_interruption_gap(now, opened);
+        self.interruptions.early = None;
+        self.interruptions.covered = self.stored_note().cloned();
+        gap.map(|gap| self.open(gap, now))
+    }
+
+    /// Returns the stored note that the next checkpoint replaces.
+    pub(in crate::relay::gaps::wal) fn covered_note(&self) -> Option<UnpublishedNote> {
+        self.interruptions.covered.clone()
     }
 
     /// Takes over an interruption that another process has noted since the store was last read.
@@ -95,15 +203,21 @@ impl Tracker {
         }
     }
 
-    /// Returns the stored fingerprint, if its interruption has yet to be stored.
-    pub(in crate::relay::gaps::wal) fn due_interruption(&self) -> Option<PublicationFingerprint> {
-        let stored = self.stored_checkpoint()?.fingerprint.clone();
+    pub(in crate::relay::gaps::wal) fn due_interruption(&self) -> Option<Interruption> {
+        let stored = &self.ledger.stored()?.gaps;
+        let Some(checkpoint) = &stored.checkpoint else {
+            let note = self.interruptions.early.clone();
+            let note = note.filter(|note| stored.unpublished.as_ref() != Some(note));
+            return note.map(Interruption::BeforeCheckpoint);
+        };
+
+        let stored = checkpoint.fingerprint.clone();
         let stored = stored.filter(|stored| !stored.is_interrupted)?;
         let interrupted = PublicationFingerprint {
             is_interrupted: true,
             ..stored.clone()
         };
-        (self.fingerprint == Some(interrupted)).then_some(stored)
+        (self.fingerprint == Some(interrupted)).then_some(Interruption::AfterCheckpoint(stored))
     }
 
     /// Returns the gap of an interruption that has ended, for the outboxes that get no other one. `change`
@@ -130,22 +244,29 @@ impl Tracker {
             .iter()
             .filter(|(id, name)| !has_other_gap(*id, name));
         let missed = Vec::from_iter(missed.map(|(_, name)| name.to_string()));
-        if missed.is_empty() {
-            return None;
-        }
-
-        let mut gap = Gap {
-            cause: describe_exclusion(&missed),
+        Some(Gap {
             since: self.passed.clone().unwrap_or_default(),
             recreated: self.recreated(),
-            ..Gap::default()
-        };
-        gap.set_tables(missed);
-        Some(gap)
+            ..bypass_gap(missed)?
+        })
     }
 
     pub(in crate::relay::gaps::wal) fn has_ongoing_gap(&self, table: &TableName) -> bool {
         self.gaps()
             .any(|gap| gap.ongoing.is_some() && gap.covers(table))
     }
+}
+
+/// Returns a gap without a known start for these tables, if there are any.
+fn bypass_gap(tables: Vec<String>) -> Option<Gap> {
+    if tables.is_empty() {
+        return None;
+    }
+
+    let mut gap = Gap {
+        cause: describe_exclusion(&tables),
+        ..Gap::default()
+    };
+    gap.set_tables(tables);
+    Some(gap)
 }

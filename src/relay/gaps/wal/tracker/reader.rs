@@ -16,9 +16,17 @@ pub(super) enum Reader {
 /// The state of this process's stream, with the server process of the current or last one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
-    Idle { last_pid: Option<i32> },
-    Connecting { last_pid: Option<i32> },
-    Streaming { pid: i32 },
+    Idle {
+        last_pid: Option<i32>,
+    },
+    Connecting {
+        last_pid: Option<i32>,
+        /// Whether the slot's last known position was a final one.
+        was_final: bool,
+    },
+    Streaming {
+        pid: i32,
+    },
 }
 
 impl Default for Phase {
@@ -30,7 +38,7 @@ impl Default for Phase {
 impl Phase {
     pub(super) fn pid(self) -> Option<i32> {
         match self {
-            Self::Idle { last_pid } | Self::Connecting { last_pid } => last_pid,
+            Self::Idle { last_pid } | Self::Connecting { last_pid, .. } => last_pid,
             Self::Streaming { pid } => Some(pid),
         }
     }

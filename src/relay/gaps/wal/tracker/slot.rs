@@ -218,8 +218,14 @@ impl Tracker {
         }
 
         self.poison_event = None;
-        let last_pid = self.phase.pid();
-        self.phase = Phase::Connecting { last_pid };
+        let was_final = match self.phase {
+            Phase::Connecting { was_final, .. } => was_final,
+            _ => self.anchor().is_some_and(|record| record.is_last),
+        };
+        self.phase = Phase::Connecting {
+            last_pid: self.phase.pid(),
+            was_final,
+        };
     }
 
     /// Discards the knowledge that a judgement has shown to be outdated.

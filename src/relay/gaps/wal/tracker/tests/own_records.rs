@@ -7,9 +7,8 @@ impl Server {
     fn check_unpublished(&mut self, process: &mut Tracker) {
         process.set_unpublished(true);
         assert!(self.observe(process, CHECK).is_empty());
-        if process.due_interruption().is_some() {
-            let checkpoint = self.stored.gaps.checkpoint.as_mut().unwrap();
-            checkpoint.fingerprint.clone_from(&process.fingerprint);
+        if let Some(interruption) = process.due_interruption() {
+            interruption.add_to(&mut self.stored);
             process.ledger.on_saved(self.stored.clone(), &[]);
         }
     }
@@ -38,6 +37,80 @@ fn interruption_without_a_trace_in_the_catalog_opens_one_gap() {
         assert_eq!(server.observe(&mut next, START), [false]);
         assert!(server.observe(&mut next, START).is_empty());
         server.assert_gap_covers(lost);
+    }
+}
+
+#[test]
+fn interruption_before_the_first_checkpoint_opens_one_gap() {
+    for (is_same_process, has_seen_debezium) in
+        [(true, true), (true, false), (false, true), (false, false)]
+    {
+        let mut server = Server::new(true);
+        let mut first = process(1);
+        let lost = server.commit();
+        if has_seen_debezium {
+            server.set_holder(Some(1));
+            for _ in 0..3 {
+                server.deliver();
+                server.observe(&mut first, CHECK);
+            }
+            server.set_holder(None);
+        }
+        server.check_unpublished(&mut first);
+        assert!(server.stored.is_blank());
+
+        first.set_unpublished(false);
+        let mut next = if is_same_process { first } else { process(2) };
+        assert_eq!(server.observe(&mut next, START), [false]);
+        assert!(server.observe(&mut next, START).is_empty());
+        server.assert_gap_covers(lost);
+    }
+}
+
+#[test]
+fn early_interruption_is_not_shortened_by_its_fix_in_the_catalog() {
+    let mut server = Server::new(true);
+    let lost = server.commit();
+    for _ in 0..3 {
+        server.deliver();
+    }
+    server.check_unpublished(&mut process(1));
+    server.republish_outbox();
+
+    server.observe(&mut process(2), START);
+    let mut gaps = server.stored.gaps.open.iter();
+    assert!(gaps.any(|gap| !gap.is_tentative && gap.since.may_precede(lost)));
+}
+
+#[test]
+fn standby_does_not_repeat_the_gap_of_an_early_interruption() {
+    let mut server = Server::new(true);
+    let (mut first, mut standby) = (process(1), process(2));
+    for replica in [&mut first, &mut standby] {
+        server.check_unpublished(replica);
+        replica.set_unpublished(false);
+    }
+
+    assert_eq!(server.observe(&mut first, START), [false]);
+    first.on_connected(1);
+    server.stop(first);
+    server.stored.gaps.unpublished = None;
+    assert!(server.observe(&mut standby, TAKEOVER).is_empty());
+}
+
+#[test]
+fn early_interruption_says_nothing_about_another_table_or_publication() {
+    for has_other_table in [true, false] {
+        let mut server = Server::new(true);
+        server.check_unpublished(&mut process(1));
+
+        let mut next = process(2);
+        if has_other_table {
+            next.tables[0].1.name = "events".to_owned();
+        } else {
+            server.publication().fingerprint.publication.0 += 1;
+        }
+        assert!(server.observe(&mut next, START).is_empty());
     }
 }
 
@@ -96,11 +169,32 @@ fn process_that_has_not_got_the_slot_leaves_no_final_position() {
     loser.on_disconnected(server.slot().confirmed);
     server.set_holder(None);
     server.observe(&mut loser, START);
-    loser.on_disconnected(Lsn::ZERO);
+    loser.on_slot_taken();
     assert!(loser.final_checkpoint(&server.now).is_none());
 
     server.deliver();
     assert!(server.observe(&mut loser, TAKEOVER).is_empty());
+}
+
+#[test]
+fn start_that_cannot_stream_keeps_only_a_position_that_was_final() {
+    for was_stopped in [true, false] {
+        let mut server = Server::new(true);
+        let first = server.run();
+        if was_stopped {
+            server.stop(first);
+        }
+        server.set_holder(None);
+
+        let mut second = process(2);
+        for _ in 0..2 {
+            server.observe(&mut second, START);
+        }
+        server.stop(second);
+
+        server.deliver();
+        assert_eq!(server.observe(&mut process(3), START), [!was_stopped]);
+    }
 }
 
 #[test]
@@ -232,7 +326,7 @@ fn mark_from_before_a_restore_hides_no_change_to_the_publication() {
 }
 
 #[test]
-fn mark_that_a_failover_has_cut_off_has_no_transaction() {
+fn mark_that_a_failover_may_have_cut_off_has_no_transaction() {
     let mut now = Server::new(true).now;
     now.activity.since = now.reads.since;
     let mark = mark_at(&now, None);
@@ -241,6 +335,10 @@ fn mark_that_a_failover_has_cut_off_has_no_transaction() {
     now.recovery_end = Some(Lsn::new(mark.lsn - 1));
     assert_eq!(surviving_mark(&mark, &now), mark);
 
+    // The second of two failovers can end after the mark, although the first has cut it off.
     now.reads.since += 1;
-    assert_eq!(surviving_mark(&mark, &now).xid, None);
+    for recovery_end in [mark.lsn - 1, mark.lsn + 1] {
+        now.recovery_end = Some(Lsn::new(recovery_end));
+        assert_eq!(surviving_mark(&mark, &now).xid, None);
+    }
 }
