@@ -34,6 +34,7 @@ mod name;
 pub(crate) mod name_adjustment;
 mod name_list;
 mod outbox;
+pub(crate) mod own_offset;
 mod partitioner;
 mod pattern_list;
 mod problem;

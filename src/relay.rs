@@ -73,7 +73,7 @@ pub(crate) use gaps::resolve::{
 };
 pub(crate) use gaps::wal::{Place as StorePlace, State as WalState, WalStore};
 pub use offsets::{DebeziumOffset, OffsetLookup};
-pub(crate) use offsets::{is_own as is_own_offset, return_offset, worker_offset};
+pub(crate) use offsets::{return_offset, worker_offset};
 pub use planned::PlannedTable;
 pub(crate) use poll::{
     BacklogReport, PollPlanner, PolledOutboxes, TableGuard, check_polled_tables,

@@ -48,8 +48,8 @@ pub(crate) use probe_schedule::ProbeSchedule;
 pub(crate) use producer::SinkProducer;
 pub use records::{ConsumedRecord, TimeWindow};
 pub(crate) use records::{
-    Offsets, PartitionState, ReadLimits, RecordRange, RecordSource, RecordStore, StoredRecord,
-    TopicReader, TopicState, Visitor,
+    LatestRecords, Offsets, PartitionState, ReadLimits, RecordRange, RecordSource, RecordStore,
+    StoredRecord, TopicReader, TopicState, Visitor, is_relevant_key,
 };
 pub(crate) use replica_group::{GroupView, ReplicaGroup};
 pub(crate) use reports::RouteRefusal;

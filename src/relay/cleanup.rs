@@ -4,7 +4,8 @@
 //! the proof of delivery: a row that was skipped, was dead-lettered or never appeared in the WAL
 //! has no record, and is kept so that it can still be sent.
 //!
-//! Cleanup consumes the topics with that delay, reading each record once.
+//! Cleanup consumes the topics with that delay, reading each record once. The connectors of a process
+//! take turns.
 //!
 //! - `progress` tracks the read position in each topic.
 //! - `survey` scans a table, rarely, for its topics and size.
@@ -32,9 +33,7 @@ use progress::TopicProgress;
 use survey::{CleanupSurveyor, CleanupTable};
 
 use super::audit::proof::connector_name;
-use super::audit::{
-    CLOCK_SKEW_MS, READ_TIMEOUT, TIME_ZONE_MS, is_too_young_to_expire, read_error, unix_millis,
-};
+use super::audit::{CLOCK_SKEW_MS, READ_TIMEOUT, is_too_young_to_expire, read_error, unix_millis};
 use super::error::Failure;
 use crate::clock;
 use crate::config::{PoisonPolicy, PostgresSettings};
@@ -120,6 +119,7 @@ impl CleanupTask {
         if (!surveyed.is_empty() || !learned.is_empty())
             && let Ok(store) = self.config.sink.records()
         {
+            let _turn = store.take_cleanup_turn().await;
             let reader = store.open_reader(READ_TIMEOUT, None).await;
             let reader = reader.map_err(read_error)?;
             let connector = connector_name(&self.config);
@@ -178,9 +178,7 @@ impl CleanupTask {
         topics: &BTreeSet<String>,
     ) -> Result<(), Failure> {
         let until = deleter.until;
-        // A record is never older than its row.
-        let oldest = survey::oldest_row(deleter.tables);
-        let oldest = oldest.map(|oldest| oldest.saturating_sub(CLOCK_SKEW_MS + TIME_ZONE_MS));
+        let oldest = survey::oldest_record(deleter.tables);
         let next_span = |progress: &mut TopicProgress| match self.config.router.timestamp_column {
             Some(_) => progress.span_by_observed_offsets(until),
             None => progress.by_timestamp(oldest, until),

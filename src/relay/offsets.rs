@@ -11,12 +11,12 @@ use jaded::{Parser, PrimitiveType, Value as JavaValue};
 use serde_json::Value;
 
 pub(super) use other_topics::search_other_topics;
-pub(super) use own::{find_own_position, is_own_text};
-pub(crate) use own::{is_own, return_offset, worker_offset};
+pub(super) use own::find_own_position;
+pub(crate) use own::{return_offset, worker_offset};
 
 use crate::config::{OffsetStore, Settings};
 use crate::model::Lsn;
-use crate::sink::ReadLimits;
+use crate::sink::{BrokerError, LatestRecords};
 
 /// The timeout for reading offsets from the brokers.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -71,21 +71,19 @@ pub(super) async fn find<O>(
     matches_source: impl Fn(&Value) -> bool,
     parse: impl FnOnce(&Value) -> Option<O>,
 ) -> OffsetLookup<O> {
-    find_except(config, None, |_| false, matches_source, parse).await
+    find_among(config, LatestRecords::into_values, matches_source, parse).await
 }
 
 /// Returns the latest offset in the WAL that is not outboxd's own. Compaction may have removed it.
-pub(super) async fn find_debezium_offset(
-    config: &Settings,
-    limits: Option<ReadLimits>,
-) -> OffsetLookup {
-    find_except(config, limits, is_own_text, |_| true, DebeziumOffset::parse).await
+pub(super) async fn find_debezium_offset(config: &Settings) -> OffsetLookup {
+    let select = LatestRecords::into_foreign_values;
+    find_among(config, select, |_| true, DebeziumOffset::parse).await
 }
 
-async fn find_except<O>(
+/// `select` chooses the values of a topic.
+async fn find_among<O>(
     config: &Settings,
-    limits: Option<ReadLimits>,
-    is_ignored: fn(&[u8]) -> bool,
+    select: fn(LatestRecords) -> StoredOffsets,
     matches_source: impl Fn(&Value) -> bool,
     parse: impl FnOnce(&Value) -> Option<O>,
 ) -> OffsetLookup<O> {
@@ -94,7 +92,7 @@ async fn find_except<O>(
             Err(format!("reading offsets from {store} is not supported"))
         }
         OffsetStore::File(path) => read_file(path),
-        OffsetStore::Topic(topic) => read_topic(config, topic, limits, is_ignored).await,
+        OffsetStore::Topic(topic) => read_existing(config, topic).await.map(select),
     };
     let offsets = match offsets {
         Ok(offsets) => offsets,
@@ -122,26 +120,32 @@ pub(super) async fn search_topic(
     if config.sink.records().is_err() {
         return Ok(None);
     }
-    let offsets = read_topic(config, topic, None, |_| false).await?;
+    let offsets = read_existing(config, topic).await?.into_values();
     Ok(select_offset(&offsets, config, false, matches_source).map(<[u8]>::to_vec))
 }
 
-/// Returns the values in all partitions, if the topic exists and the sink can read it.
-pub(super) async fn all_values(config: &Settings, topic: &str) -> Result<StoredOffsets, String> {
-    if config.sink.records().is_err() {
-        return Ok(StoredOffsets::new());
-    }
-    let values = read_values(config, topic, None, |_| false).await?;
-    Ok(values.unwrap_or_default())
-}
-
-/// Returns the latest values that outboxd has not written. Compaction may have removed them.
-pub(super) async fn values_of_debezium(
+/// Returns the latest records in all partitions, if the topic exists and the sink can read it.
+pub(super) async fn latest_records(
     config: &Settings,
     topic: &str,
-) -> Result<StoredOffsets, String> {
-    let values = read_values(config, topic, None, is_own_text).await?;
-    Ok(values.unwrap_or_default())
+) -> Result<LatestRecords, String> {
+    if config.sink.records().is_err() {
+        return Ok(LatestRecords::default());
+    }
+    Ok(read_topic(config, topic).await?.unwrap_or_default())
+}
+
+/// Like [`latest_records`], for a caller that must not wait for a transaction.
+pub(super) async fn uncommitted_values(
+    config: &Settings,
+    topic: &str,
+) -> Result<StoredOffsets, BrokerError> {
+    let Ok(store) = config.offsets_client(topic).records() else {
+        return Ok(StoredOffsets::new());
+    };
+    let reader = store.open_uncommitted_reader(READ_TIMEOUT, None).await?;
+    let mut topics = reader.latest_records(&[topic.to_owned()]).await?;
+    Ok(topics.remove(topic).unwrap_or_default().into_values())
 }
 
 /// Returns the connector's offset in a file.
@@ -157,35 +161,24 @@ pub(super) fn search_file(
 
 pub(super) type StoredOffsets = HashMap<Vec<u8>, Vec<u8>>;
 
-async fn read_topic(
-    config: &Settings,
-    topic: &str,
-    limits: Option<ReadLimits>,
-    is_ignored: fn(&[u8]) -> bool,
-) -> Result<StoredOffsets, String> {
-    let values = read_values(config, topic, limits, is_ignored).await?;
-    values.ok_or_else(|| {
+async fn read_existing(config: &Settings, topic: &str) -> Result<LatestRecords, String> {
+    read_topic(config, topic).await?.ok_or_else(|| {
         format!(
             "topic {topic} does not exist; use --worker to specify the worker file that sets offset.storage.topic"
         )
     })
 }
 
-/// Returns the last value of each key, or `None` if the topic does not exist.
-async fn read_values(
-    config: &Settings,
-    topic: &str,
-    limits: Option<ReadLimits>,
-    is_ignored: fn(&[u8]) -> bool,
-) -> Result<Option<StoredOffsets>, String> {
+/// Returns `None` if the topic does not exist.
+async fn read_topic(config: &Settings, topic: &str) -> Result<Option<LatestRecords>, String> {
     let Ok(store) = config.offsets_client(topic).records() else {
         return Err("reading offsets from a topic requires a Kafka sink".to_owned());
     };
     let timeout = READ_TIMEOUT + config.open_transaction_time();
-    let reader = store.open_reader(timeout, limits).await;
+    let reader = store.open_reader(timeout, None).await;
     let reader = reader.map_err(|error| error.to_string())?;
-    let values = reader.last_values(topic, is_ignored).await;
-    values.map_err(|error| error.to_string())
+    let topics = reader.latest_records(&[topic.to_owned()]).await;
+    Ok(topics.map_err(|error| error.to_string())?.remove(topic))
 }
 
 /// Reads a Kafka `FileOffsetBackingStore` file, which is a serialised `HashMap<byte[], byte[]>`.

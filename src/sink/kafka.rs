@@ -92,7 +92,7 @@ async fn fetch_record_size_limit(options: &KafkaOptions, topic: &str) -> Option<
     .await
 }
 
-/// Returns the version of the bundled librdkafka, such as `2.12.1`.
+/// Returns the version of the bundled librdkafka, such as `2.16.0`.
 pub fn client_library_version() -> String {
     rdkafka::util::get_rdkafka_version().1
 }

@@ -1,16 +1,21 @@
 //! The interface for reading delivered records back, which audits, lookups and cleanup need.
 
 mod consumed;
+mod latest;
 mod reader;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
+use tokio::sync::MutexGuard;
 
 pub use consumed::ConsumedRecord;
 pub(crate) use consumed::StoredRecord;
+pub(crate) use latest::{LatestRecords, is_relevant_key};
 pub(crate) use reader::TopicReader;
 
 use super::{BrokerError, FixedPartition};
@@ -40,6 +45,12 @@ pub(crate) trait RecordStore: Send + Sync {
         limits: Option<ReadLimits>,
     ) -> Result<TopicReader, BrokerError> {
         self.open_reader(timeout, limits).await
+    }
+
+    /// Waits until no other connector's cleanup is reading, so that a process has the client and the
+    /// buffers of only one. The turn lasts until the guard is dropped.
+    async fn take_cleanup_turn(&self) -> Option<MutexGuard<'static, ()>> {
+        None
     }
 
     /// Returns the number of partitions of each topic.
@@ -86,13 +97,36 @@ pub(crate) trait RecordSource: Send + Sync {
         spans: Vec<(String, RecordRange)>,
         visit: Visitor,
     ) -> Result<BTreeMap<String, TopicState>, BrokerError>;
+
+    /// See [`TopicReader::latest_records`]. This reads the topics whole each time.
+    async fn latest_records(
+        &self,
+        topics: &[String],
+    ) -> Result<BTreeMap<String, LatestRecords>, BrokerError> {
+        let partitions = Arc::new(Mutex::new(BTreeMap::<_, LatestRecords>::new()));
+        let shared = Arc::clone(&partitions);
+        let visit: Visitor = Box::new(move |record| {
+            if let Some(key) = record.key().filter(|key| is_relevant_key(key)) {
+                let partition = (record.topic().to_owned(), record.partition());
+                shared.lock().entry(partition).or_default().add(key, record);
+            }
+            ControlFlow::Continue(())
+        });
+        let whole = |topic: &String| (topic.clone(), RecordRange::Time(TimeWindow::default()));
+        let existing = self.read(topics.iter().map(whole).collect(), visit).await?;
+
+        let existing = existing.into_keys();
+        let mut latest = BTreeMap::from_iter(existing.map(|it| (it, LatestRecords::default())));
+        for ((topic, _), records) in std::mem::take(&mut *partitions.lock()) {
+            latest.entry(topic).or_default().merge(records);
+        }
+        Ok(latest)
+    }
 }
 
 /// The limits of a reader that runs beside delivery.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReadLimits {
-    /// The memory for prefetched records.
-    pub(crate) buffer_bytes: usize,
     /// The total size of the records in all reads.
     pub(crate) max_bytes: u64,
 }

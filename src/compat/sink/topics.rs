@@ -56,6 +56,22 @@ pub async fn last_values(
     topic: &str,
     timeout: Duration,
 ) -> Result<Option<HashMap<Vec<u8>, Vec<u8>>>, BrokerError> {
-    let reader = options.open_reader(timeout, None).await?;
-    reader.last_values(topic, |_| false).await
+    let whole = TimeWindow::default();
+    let read = read_topic(
+        options,
+        topic,
+        whole,
+        timeout,
+        HashMap::new(),
+        |values, record| {
+            let key = record.key().unwrap_or_default().to_vec();
+            match record.value() {
+                Some(value) => values.insert(key, value.to_vec()),
+                None => values.remove(&key),
+            };
+            ControlFlow::Continue(())
+        },
+    );
+    let (values, extent) = read.await?;
+    Ok(extent.map(|_| values))
 }

@@ -14,9 +14,9 @@ use crate::driver::takeover::{
     set_offset_command, stop_instructions,
 };
 use crate::model::list_names;
+use crate::model::own_offset::is_own;
 use crate::relay::OffsetLookup;
 use crate::relay::changes::ChangeAdoption;
-use crate::relay::is_own_offset;
 use crate::relay::recovery_command::command;
 use crate::source::changes::LogOrder;
 use crate::source::mysql::binlog::foreign_readers::find_foreign_readers;
@@ -88,9 +88,7 @@ fn compare(offset: &OffsetLookup<Value>, stored: Option<&BinlogPosition>) -> Con
         return Continuation::FirstStart;
     };
     let debezium = match offset {
-        OffsetLookup::There(offset) if !is_own_offset(offset) => {
-            BinlogPosition::from_offset(offset)
-        }
+        OffsetLookup::There(offset) if !is_own(offset) => BinlogPosition::from_offset(offset),
         _ => None,
     };
     // Debezium does not record the server, so only the places can be compared.
@@ -128,11 +126,7 @@ fn format_summary(
     continuation: Continuation,
 ) -> String {
     let offset = describe_offset(config, &adoption.offset, |offset| {
-        let writer = if is_own_offset(offset) {
-            ", from outboxd"
-        } else {
-            ""
-        };
+        let writer = if is_own(offset) { ", from outboxd" } else { "" };
         BinlogPosition::from_offset(offset).map_or("invalid".into(), |it| format!("{it}{writer}"))
     });
     let position = match (&adoption.stored, &config.capture.position_table) {

@@ -31,10 +31,7 @@ impl AuditLimits {
             rows: scale_limit((config.delivery.max_queue_bytes / BYTES_PER_ROW).max(MIN_ROWS)),
             row_bytes: config.delivery.max_queue_bytes,
             table_bytes: max_bytes,
-            topics: ReadLimits {
-                buffer_bytes: config.delivery.max_read_bytes() / 2,
-                max_bytes,
-            },
+            topics: ReadLimits { max_bytes },
         }
     }
 

@@ -22,7 +22,10 @@ use crate::source::changes::ChangeSession;
 const STORE_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which open gaps are read again, because a command may have closed them.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
-/// The least ratio of that interval to the time that a read takes, which can be long in a topic.
+/// The interval without such a gap. It keeps the process's index of an offsets topic current, so that
+/// a reconnection has little to read.
+const IDLE_RELOAD_INTERVAL: Duration = Duration::from_secs(3600);
+/// The least ratio of the first interval to the time that a read takes, which can be long in a topic.
 const RELOAD_PAUSE_FACTOR: u32 = 10;
 /// The time for which the last write is awaited after the shutdown timeout.
 const OVERDUE_GRACE: Duration = Duration::from_secs(1);
@@ -84,8 +87,10 @@ impl<'r, 'c> Recorder<'r, 'c> {
             self.start(session, progress).await?;
         }
 
-        let is_reload_due = now >= self.next_reload && self.reload.is_none() && !has_unstored_gaps;
-        if is_reload_due && ledger.gaps().reported().any(|gap| !gap.is_quiet()) {
+        let has_open_gap = ledger.gaps().reported().any(|gap| !gap.is_quiet());
+        let is_reload_due = now >= self.next_reload
+            && (has_open_gap || now >= self.next_reload + IDLE_RELOAD_INTERVAL);
+        if is_reload_due && self.reload.is_none() && !has_unstored_gaps {
             self.reload = Some((self.writer.ledger_store.start_load(session).await?, now));
         }
         Ok(())

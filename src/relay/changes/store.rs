@@ -11,9 +11,10 @@ use serde_json::{Value, json};
 
 use crate::config::{OffsetStore, Settings};
 use crate::model::finding::{Finding, Severity};
+use crate::model::own_offset::is_own;
 use crate::model::{Cause, advice};
 use crate::relay::error::{Failure, PreflightError};
-use crate::relay::offsets::{self, is_own};
+use crate::relay::offsets;
 use crate::relay::state::topic::{
     TopicRequest, missing_topic, open_topic, read_former, source_partition,
 };

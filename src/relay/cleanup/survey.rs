@@ -7,7 +7,7 @@ use super::{CleanupTask, unix_millis};
 use crate::clock;
 use crate::model::{Column, Relation, TypeOid};
 use crate::ops::TableMetrics;
-use crate::relay::audit::TIME_ZONE_MS;
+use crate::relay::audit::{CLOCK_SKEW_MS, TIME_ZONE_MS};
 use crate::relay::error::Failure;
 use crate::relay::replay::sole_timestamp_column;
 use crate::source::postgres::{OutboxFacts, SlotSession};
@@ -28,6 +28,8 @@ pub(super) struct CleanupSurvey {
     started_at: i64,
     /// The topics that the rows route to, each with the creation time of its oldest row, if known.
     pub(super) topics: BTreeMap<String, Option<i64>>,
+    /// Whether those times are from a column with a time zone.
+    has_time_zone: bool,
     /// Whether the survey followed deletions, so that it does not count a backlog of old rows.
     is_settled: bool,
 }
@@ -191,9 +193,13 @@ impl<'a> CleanupSurveyor<'a> {
         let oldest = groups.iter().filter_map(|group| group.oldest);
         let rows = groups.iter().map(|group| group.rows).sum();
         table.metrics.set_size(rows, oldest.reduce(f64::min));
+        let has_time_zone = outbox.relation().columns.iter().any(|column| {
+            Some(&column.name) == time_column.as_ref() && column.type_oid == TypeOid::TIMESTAMPTZ
+        });
         table.survey = CleanupSurvey {
             started_at,
             topics,
+            has_time_zone,
             is_settled: table.has_deletions,
         };
         let survey = table.survey.clone();
@@ -219,13 +225,24 @@ fn find_columns(translator: &EventTranslator, relation: &Relation) -> Option<(Co
     Some((id, topic.map_or(Route::Transform, Route::Topic)))
 }
 
-/// Returns the creation time of the oldest surveyed row, or `None` if any row's age is unknown.
-pub(super) fn oldest_row(tables: &[CleanupTable]) -> Option<i64> {
-    let times = tables.iter().flat_map(|table| table.survey.topics.values());
-    times.copied().min().flatten()
+/// Returns the earliest time of a surveyed row's record, or `None` if any row's age is unknown. A record
+/// is never older than its row.
+pub(super) fn oldest_record(tables: &[CleanupTable]) -> Option<i64> {
+    let times = tables.iter().flat_map(|CleanupTable { survey, .. }| {
+        let margin = CLOCK_SKEW_MS
+            + if survey.has_time_zone {
+                0
+            } else {
+                TIME_ZONE_MS
+            };
+        let times = survey.topics.values();
+        times.map(move |time| time.map(|time| time.saturating_sub(margin)))
+    });
+    times.min().flatten()
 }
 
-/// Returns the creation time of the oldest surveyed row that routes to a topic, like [`oldest_row`].
+/// Returns the creation time of the oldest surveyed row that routes to a topic, or `None` if any such
+/// row's age is unknown.
 pub(super) fn oldest_row_of_topic(tables: &[CleanupTable], topic: &str) -> Option<i64> {
     let times = tables.iter().map(|table| table.survey.topics.get(topic));
     times.flatten().copied().min().flatten()

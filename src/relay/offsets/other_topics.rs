@@ -26,7 +26,7 @@ type Found = Vec<(String, String)>;
 /// Searches the other topics that have "offset" in their name for keys that no transaction writes.
 pub(in crate::relay) async fn search_other_topics(
     config: &Settings,
-    is_wanted: impl Fn(&[u8]) -> bool + Clone + Send + Sync + 'static,
+    is_wanted: impl Fn(&[u8]) -> bool + Send + Sync,
 ) -> Result<Found, BrokerError> {
     let client = config.offsets_client(config.offsets.position_topic());
     let Ok(store) = client.records() else {
@@ -38,7 +38,7 @@ pub(in crate::relay) async fn search_other_topics(
             && !topic.starts_with("__")
             && topic != config.offsets.position_topic()
     };
-    let search = |topics| search_topics(store, topics, is_wanted.clone());
+    let search = |topics| search_topics(store, topics, &is_wanted);
     search_existing_topics(store, is_candidate, search).await
 }
 
@@ -73,7 +73,7 @@ async fn search_existing_topics<T, F: Future<Output = Result<T, BrokerError>>>(
 async fn search_topics(
     store: &dyn RecordStore,
     candidates: Vec<String>,
-    is_wanted: impl Fn(&[u8]) -> bool + Send + Sync + 'static,
+    is_wanted: impl Fn(&[u8]) -> bool + Send + Sync,
 ) -> Result<Found, BrokerError> {
     let topics = select_offsets_topics(store, candidates).await?;
     if topics.is_empty() {
@@ -82,24 +82,17 @@ async fn search_topics(
 
     // A key stays in its former partition when partitions are added.
     let reader = store.open_uncommitted_reader(READ_TIMEOUT, None).await?;
-    let latest = BTreeMap::<String, Option<(Option<i64>, String)>>::new();
-    let read = reader.read(
-        spans(&topics, None),
-        (is_wanted, latest),
-        |(is_wanted, latest), record| {
-            let has_key = record.key().is_some_and(&*is_wanted);
-            if let Some(value) = record.value().filter(|_| has_key) {
-                let value = String::from_utf8_lossy(value).into_owned();
-                let known = latest.entry(record.topic().to_owned()).or_default();
-                *known = known.take().max(Some((record.timestamp(), value)));
-            }
-            ControlFlow::Continue(())
-        },
-    );
-    let ((_, latest), _) = read.await?;
+    let latest = reader.latest_records(&topics).await?;
 
-    let latest = latest.into_iter();
-    let mut found = Vec::from_iter(latest.filter_map(|(topic, last)| Some((last?, topic))));
+    let mut found = Vec::from_iter(latest.into_iter().filter_map(|(topic, records)| {
+        let wanted = records.iter().filter(|(key, _)| is_wanted(key));
+        let values = wanted.filter_map(|(_, it)| Some((it.timestamp, it.value.as_ref()?)));
+        let (timestamp, value) = values.max()?;
+        Some((
+            (timestamp, String::from_utf8_lossy(value).into_owned()),
+            topic,
+        ))
+    }));
     found.sort_unstable();
     let found = found.into_iter().rev();
     Ok(found.map(|((_, value), topic)| (topic, value)).collect())
@@ -140,15 +133,11 @@ async fn sample(
     let mut selected = Vec::new();
     while let Some(mut topics) = groups.pop() {
         let has_offsets = BTreeMap::<String, bool>::new();
-        let read = reader.read(
-            spans(&topics, Some(SAMPLE_RECORDS)),
-            has_offsets,
-            |has_offsets, record| {
-                *has_offsets.entry(record.topic().to_owned()).or_default() |=
-                    record.key().is_some_and(is_offset_key);
-                ControlFlow::Continue(())
-            },
-        );
+        let read = reader.read(last_records(&topics), has_offsets, |has_offsets, record| {
+            *has_offsets.entry(record.topic().to_owned()).or_default() |=
+                record.key().is_some_and(is_offset_key);
+            ControlFlow::Continue(())
+        });
 
         match read.await {
             Ok((has_offsets, _)) => {
@@ -170,9 +159,9 @@ fn is_offset_key(key: &[u8]) -> bool {
     serde_json::from_slice::<(String, Value)>(key).is_ok()
 }
 
-fn spans(topics: &[String], last: Option<i64>) -> Vec<(String, RecordRange)> {
+fn last_records(topics: &[String]) -> Vec<(String, RecordRange)> {
     let range = RecordRange::Time(TimeWindow {
-        last,
+        last: Some(SAMPLE_RECORDS),
         ..TimeWindow::default()
     });
     topics

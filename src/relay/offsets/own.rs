@@ -1,4 +1,4 @@
-//! The offsets that outboxd writes under Debezium's key, and how they are told from Debezium's.
+//! The offsets that outboxd writes under Debezium's key.
 //!
 //! Our own offset says nothing about another reader. Only the one for a return to Debezium is made to
 //! count as Debezium's, because the operator who stores it hands the slot over.
@@ -6,26 +6,12 @@
 use serde_json::{Value, json};
 
 use super::DebeziumOffset;
+use crate::model::own_offset::is_own;
 use crate::model::{Lsn, Timestamp};
 use crate::source::postgres::SourceOptions;
 
-/// The start of the names of the fields that Debezium does not write.
-const OWN_PREFIX: &str = "outboxd_";
 const DATABASE_FIELD: &str = "outboxd_database";
 const SLOT_FIELD: &str = "outboxd_slot";
-
-/// Returns whether an offset of any source is outboxd's own.
-pub(crate) fn is_own(offset: &Value) -> bool {
-    let mut fields = offset.as_object().into_iter().flatten();
-    // Up to 0.1.5, a worker's offset had no field of ours, but also no transaction and no time.
-    fields.any(|(name, _)| name.starts_with(OWN_PREFIX))
-        || offset.get("txId") == Some(&json!(0)) && offset.get("ts_usec") == Some(&json!(0))
-}
-
-/// Like [`is_own`], for a record's value.
-pub(in crate::relay) fn is_own_text(value: &[u8]) -> bool {
-    serde_json::from_slice(value).is_ok_and(|offset| is_own(&offset))
-}
 
 /// Returns the position in our own offset, unless it names another database or slot.
 pub(in crate::relay) fn find_own_position(value: &[u8], source: &SourceOptions) -> Option<Lsn> {

@@ -173,7 +173,8 @@ async fn read_topic(
     topic: &str,
     wanted: &RecordQuery<'_>,
 ) -> Result<(Vec<Vec<u8>>, Option<SharedOffset>), String> {
-    let values = offsets::all_values(settings, topic).await?;
+    let records = offsets::latest_records(settings, topic).await?;
+    let values = records.clone().into_values();
     let mut keys = (wanted.select)(&values);
 
     let present = wanted.offset_keys.iter();
@@ -183,7 +184,7 @@ async fn read_topic(
     }
 
     // outboxd replaces Debezium's offset with one that Debezium can still resume from.
-    let of_debezium = offsets::values_of_debezium(settings, topic).await?;
+    let of_debezium = records.into_foreign_values();
     let is_debeziums = present.iter().any(|key| of_debezium.contains_key(*key));
     if is_debeziums {
         keys.retain(|key| !present.contains(&key));

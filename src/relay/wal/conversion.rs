@@ -110,7 +110,7 @@ impl Convertibility {
             return Self::Ready;
         }
 
-        let reason = match find_debezium_offset(config, None).await {
+        let reason = match find_debezium_offset(config).await {
             OffsetLookup::There(offset) if offset.in_snapshot => return Self::InSnapshot,
             OffsetLookup::There(_) => return Self::Ready,
             OffsetLookup::None => {

@@ -103,7 +103,7 @@ impl KafkaConfigTopic {
         let kept = self.reader.lock().await.take();
         match kept {
             Some(reader) => Ok(reader),
-            None => KafkaReader::open_with(self.login.clone(), TIMEOUT, None).await,
+            None => KafkaReader::open_with(self.login.clone(), TIMEOUT).await,
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
+use tokio::sync::{Mutex, MutexGuard};
 
 use super::admin::{self, TopicAccess};
 use super::offset_topic::KafkaOffsetTopic;
@@ -124,7 +125,7 @@ impl RecordStore for KafkaOptions {
         timeout: Duration,
         limits: Option<ReadLimits>,
     ) -> Result<TopicReader, BrokerError> {
-        let reader = KafkaReader::open(self, timeout, limits).await?;
+        let reader = KafkaReader::open(self, timeout).await?;
         Ok(TopicReader::new(reader, limits))
     }
 
@@ -133,8 +134,13 @@ impl RecordStore for KafkaOptions {
         timeout: Duration,
         limits: Option<ReadLimits>,
     ) -> Result<TopicReader, BrokerError> {
-        let reader = KafkaReader::open(self, timeout, limits).await?;
+        let reader = KafkaReader::open(self, timeout).await?;
         Ok(TopicReader::new(reader.uncommitted(), limits))
+    }
+
+    async fn take_cleanup_turn(&self) -> Option<MutexGuard<'static, ()>> {
+        static TURN: Mutex<()> = Mutex::const_new(());
+        Some(TURN.lock().await)
     }
 
     async fn partition_counts(

@@ -15,6 +15,8 @@ use super::access::KafkaClientSettings;
 
 /// The time for which a caller waits for a busy client, before it opens another.
 const MAX_WAIT: Duration = Duration::from_secs(1);
+/// The number of such waits, if another caller opens a client during each.
+const MAX_ROUNDS: usize = 3;
 
 /// The time after which an unused client is closed. Most requests come in bursts, such as at a start.
 pub(super) const IDLE_TIME: Duration = Duration::from_secs(30);
@@ -80,21 +82,34 @@ impl<T: Send, K: Clone + PartialEq + Send> Pool<T, K> {
         key: &K,
         open: impl FnOnce() -> Result<T, E>,
     ) -> Result<Lease<T, K>, E> {
-        let deadline = Instant::now() + MAX_WAIT;
-        let mut slots = self.slots.lock();
-        let (id, idle) = loop {
-            let mut equal = slots.iter_mut().filter(|slot| slot.key == *key).peekable();
-            let has_client = equal.peek().is_some();
-            if let Some((id, client)) = equal.find_map(|it| Some((it.id, it.client.take()?))) {
-                break (id, Some(client));
-            }
-            if !has_client || self.changed.wait_until(&mut slots, deadline).timed_out() {
-                break (self.add_slot(&mut slots, key), None);
-            }
-        };
-        drop(slots);
-
+        let (id, idle) = self.claim(key);
         self.lend(id, idle, open)
+    }
+
+    /// Returns a slot for one caller, with its client unless it is new.
+    fn claim(&'static self, key: &K) -> (u64, Option<T>) {
+        let newest = |slots: &[Slot<T, K>]| Some(slots.iter().rfind(|slot| slot.key == *key)?.id);
+        let mut slots = self.slots.lock();
+
+        // Callers that arrive together must not each open a client.
+        for _ in 0..MAX_ROUNDS {
+            let (awaited, deadline) = (newest(&slots), Instant::now() + MAX_WAIT);
+            loop {
+                let mut equal = slots.iter_mut().filter(|slot| slot.key == *key);
+                if let Some((id, client)) = equal.find_map(|it| Some((it.id, it.client.take()?))) {
+                    return (id, Some(client));
+                }
+                if newest(&slots).is_none()
+                    || self.changed.wait_until(&mut slots, deadline).timed_out()
+                {
+                    break;
+                }
+            }
+            if newest(&slots) <= awaited {
+                break;
+            }
+        }
+        (self.add_slot(&mut slots, key), None)
     }
 
     /// Like [`Self::lease`], but always opens a client.

@@ -5,7 +5,8 @@
 //! - `lookup` queries partitions and offsets.
 //! - `cursor` tracks the range to read in one partition.
 //! - `fetch` consumes the ranges of all partitions together.
-//! - `latest` finds the latest value of one key.
+//! - `index` remembers what has been read in the partitions of offsets topics.
+//! - `latest` finds the latest records of keys with it.
 //! - `group` looks for Kafka Connect's workers.
 //! - `error` describes failures and their remedies.
 
@@ -13,6 +14,7 @@ mod cursor;
 mod error;
 mod fetch;
 mod group;
+mod index;
 mod latest;
 mod lookup;
 mod reader;

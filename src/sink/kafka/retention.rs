@@ -30,7 +30,7 @@ impl TopicRetention {
             return Ok(Self::Compacted);
         }
 
-        let reader = KafkaReader::open(kafka, CHECK_TIMEOUT, None).await?;
+        let reader = KafkaReader::open(kafka, CHECK_TIMEOUT).await?;
         let offset = reader.highest_start_offset(topic).await?;
         Ok(Self::from_start_offset(offset, deletes))
     }

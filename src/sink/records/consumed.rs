@@ -50,7 +50,7 @@ impl ConsumedRecord<'_> {
     }
 
     /// Returns the approximate size before compression.
-    pub(super) fn size(&self) -> usize {
+    pub(in crate::sink) fn size(&self) -> usize {
         const FRAMING_BYTES: usize = 8;
         let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
         let headers = self.headers().map(|(name, it)| name.len() + length(it));

@@ -1,6 +1,6 @@
 //! Reading topics within a limit on the total size.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::{
-    ConsumedRecord, ReadLimits, RecordRange, RecordSource, TimeWindow, TopicState, Visitor,
+    ConsumedRecord, LatestRecords, ReadLimits, RecordRange, RecordSource, TopicState, Visitor,
 };
 use crate::sink::BrokerError;
 
@@ -62,32 +62,13 @@ impl TopicReader {
         Ok((state, topics))
     }
 
-    /// Returns the latest value of each key, as compaction would retain it, or `None` if the topic
-    /// does not exist. Values that are `is_ignored` count as not written.
-    pub(crate) async fn last_values(
+    /// Returns the latest records with Debezium's and outboxd's keys in each offsets topic that exists.
+    /// The limit on the total size does not apply.
+    pub(crate) async fn latest_records(
         &self,
-        topic: &str,
-        is_ignored: fn(&[u8]) -> bool,
-    ) -> Result<Option<HashMap<Vec<u8>, Vec<u8>>>, BrokerError> {
-        let task = self.read(
-            vec![(topic.to_owned(), RecordRange::Time(TimeWindow::default()))],
-            (HashMap::new(), is_ignored),
-            |(latest_values, is_ignored), record| {
-                let key = record.key().unwrap_or_default().to_vec();
-                match record.value() {
-                    Some(value) if is_ignored(value) => None,
-                    Some(value) => latest_values.insert(key, value.to_vec()),
-                    None => latest_values.remove(&key),
-                };
-                ControlFlow::Continue(())
-            },
-        );
-        let ((latest_values, _), topics) = task.await?;
-        if self.is_exhausted() {
-            let reason = format!("topic {topic} is larger than the limit for this read");
-            return Err(BrokerError::refusal(reason));
-        }
-        Ok(topics.contains_key(topic).then_some(latest_values))
+        topics: &[String],
+    ) -> Result<BTreeMap<String, LatestRecords>, BrokerError> {
+        self.source.latest_records(topics).await
     }
 
     /// Returns the size of the records that have counted towards the limit.

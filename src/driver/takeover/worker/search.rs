@@ -24,7 +24,6 @@ use crate::sink::{
 const TIME_LIMIT: Duration = Duration::from_secs(20);
 const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 const LIMITS: ReadLimits = ReadLimits {
-    buffer_bytes: 4 * 1024 * 1024,
     max_bytes: 256 * 1024 * 1024,
 };
 /// The number of topics that are probed together.

@@ -7,8 +7,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::{FORMAT, is_exactly_once_position, parse_own_position};
+use crate::model::own_offset::is_own_text;
 use crate::relay::error::Failure;
-use crate::relay::offsets::is_own_text;
 
 /// The fields that Debezium reads (`PostgresOffsetContext`). They name a WAL record, all of whose
 /// rows Debezium skips when it resumes.

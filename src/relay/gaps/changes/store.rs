@@ -210,11 +210,11 @@ impl<'c> LedgerStore<'c> {
     /// Searches all partitions for the ledger, because a key's partition changes when some are added.
     async fn search_topic(&self) -> Result<Option<String>, Failure> {
         let key = self.key(SideRecord::Ledger).to_string();
-        let search = offsets::all_values(self.settings, self.topic_name());
-        let values = search.await.map_err(|reason| {
+        let search = offsets::latest_records(self.settings, self.topic_name());
+        let records = search.await.map_err(|reason| {
             TransactionSetupError::Transient(format!("cannot read the gaps: {reason}"))
         })?;
-        let value = values.get(key.as_bytes());
+        let value = records.get(key.as_bytes()).and_then(|it| it.value.as_ref());
         Ok(value.map(|bytes| String::from_utf8_lossy(bytes).into_owned()))
     }
 

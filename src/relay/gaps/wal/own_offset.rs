@@ -3,17 +3,14 @@
 //! That looks like a first start, except for the offset that a worker or exactly-once delivery has left
 //! in Kafka. The offset outlives the database, so it only opens a gap, and never moves the slot.
 
-use serde_json::json;
-
 use super::Gaps;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, Lsn, advice};
 use crate::relay::error::Failure;
-use crate::relay::offsets::find_own_position;
-use crate::relay::state::StateRecord;
-use crate::relay::state::topic::TopicRecord;
-use crate::sink::TransactionSetupError;
+use crate::relay::offsets::{find_own_position, uncommitted_values};
+use crate::relay::recovery_command::command;
+use crate::sink::BrokerErrorKind;
 use crate::source::postgres::SlotSession;
 
 impl Gaps {
@@ -43,24 +40,25 @@ impl Gaps {
 
 async fn read_own_position(config: &PostgresSettings) -> Result<Option<Lsn>, Failure> {
     let topic = config.offsets.position_topic();
-    let key = json!([config.name, {"server": config.topic_prefix}]);
-    let Some(record) = TopicRecord::open(config, topic, &key) else {
-        return Ok(None);
+    let error = match uncommitted_values(config, topic).await {
+        Ok(values) => {
+            let offset = values.get(config.offset_key("server").as_bytes());
+            return Ok(offset.and_then(|offset| find_own_position(offset, &config.source)));
+        }
+        Err(error) => error,
     };
 
-    match record.read().await {
-        Ok(offset) => {
-            Ok(offset.and_then(|offset| find_own_position(offset.as_bytes(), &config.source)))
-        }
-        Err(TransactionSetupError::Transient(reason)) => {
-            let message = format!(
-                "Cannot tell whether this connector has had a replication slot before, because topic {topic} \
-                 is unavailable: {reason}."
-            );
-            let finding = Finding::wait(message, advice("check the connection to the brokers"));
-            Err(finding.with_cause(Cause::BrokerUnavailable).into())
-        }
-        // Such a connector runs as if it had no topic.
-        Err(_) => Ok(None),
+    let question = "Cannot tell whether this connector has had a replication slot before";
+    if error.kind == BrokerErrorKind::Refused {
+        // A connector that runs without access to the topic must still start.
+        tracing::warn!(
+            "{question}. If one was lost together with its publication, run `{}`. The cause is that {error}",
+            command(config, "audit", "--all")
+        );
+        return Ok(None);
     }
+
+    let message = format!("{question}, because topic {topic} is unavailable: {error}.");
+    let finding = Finding::wait(message, advice("check the connection to the brokers"));
+    Err(finding.with_cause(Cause::BrokerUnavailable).into())
 }

@@ -9,7 +9,8 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::model::Lsn;
-use crate::relay::offsets::{DebeziumOffset, is_own};
+use crate::model::own_offset::is_own;
+use crate::relay::offsets::DebeziumOffset;
 
 /// An offset that Debezium or outboxd has stored.
 pub(super) struct StoredOffset {

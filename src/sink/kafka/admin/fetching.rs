@@ -1,17 +1,18 @@
-//! The settings with which a client fetches records.
+//! The settings with which a client fetches records. Every client has the same small buffer (rule R5).
 
 use rdkafka::ClientConfig;
 
 /// librdkafka's default for `receive.message.max.bytes`.
 const RESPONSE_LIMIT: u64 = 100_000_000;
+/// The size of a response, which expands when it is decompressed and split into records. Brokers
+/// return a larger batch regardless of it.
+const FETCH_BYTES: &str = "262144";
 
 /// What librdkafka sets for a whole client. Reads that differ in it cannot share one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(in crate::sink::kafka) struct FetchMode {
     /// Whether the client reads past open transactions, and returns aborted records.
     pub(in crate::sink::kafka) is_uncommitted: bool,
-    /// The memory for prefetched records, if it is limited.
-    pub(in crate::sink::kafka) buffer_bytes: Option<usize>,
 }
 
 impl FetchMode {
@@ -39,29 +40,17 @@ impl FetchMode {
             ("enable.partition.eof", "true"),
             // By default, the client silently skips to the end if its position has been deleted.
             ("auto.offset.reset", "error"),
-            // The limit applies to all partitions together, because they share one queue.
-            ("queued.max.messages.kbytes", "16384"),
+            ("fetch.max.bytes", FETCH_BYTES),
+            // The client requires this to be no larger.
+            ("message.max.bytes", FETCH_BYTES),
+            // These limits apply to all partitions together, because they share one queue.
+            ("queued.max.messages.kbytes", "1024"),
+            ("queued.min.messages", "4096"),
             // By default, the client pauses for a second whenever the prefetch queue is full.
-            ("fetch.queue.backoff.ms", "10"),
+            ("fetch.queue.backoff.ms", "1"),
             ("fetch.wait.max.ms", "10"),
         ] {
             config.set(name, value);
-        }
-
-        if let Some(buffer_bytes) = self.buffer_bytes {
-            // A response expands when it is decompressed and split into records. Brokers return a
-            // larger batch regardless of the limit.
-            let fetch_bytes = (buffer_bytes / 16).clamp(16 << 10, 1 << 20);
-            for (name, value) in [
-                ("fetch.max.bytes", fetch_bytes),
-                // The client requires this to be no larger.
-                ("message.max.bytes", fetch_bytes),
-                ("queued.max.messages.kbytes", fetch_bytes / 256),
-                ("queued.min.messages", fetch_bytes / 64),
-                ("fetch.queue.backoff.ms", 1),
-            ] {
-                config.set(name, value.to_string());
-            }
         }
         config
     }

@@ -26,7 +26,7 @@ pub(super) async fn check(
         ];
     };
     let probe = async {
-        let reader = KafkaReader::open(kafka, CHECK_TIMEOUT, None).await?;
+        let reader = KafkaReader::open(kafka, CHECK_TIMEOUT).await?;
         let can_read = reader.can_read(probed).await?;
         Ok::<_, BrokerError>((reader, can_read))
     };

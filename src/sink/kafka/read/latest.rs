@@ -1,20 +1,29 @@
-//! The lookup of one key's latest value, from the end of its partition backwards.
+//! The lookup of the latest records in offsets topics, through the indexes that a process shares.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::cursor::PartitionCursor;
+use parking_lot::Mutex;
+use tokio::sync::OwnedMutexGuard;
+use tokio::task::JoinSet;
+
+use super::cursor::{Partition, PartitionCursor};
 use super::error::ReadError;
 use super::fetch::fetch;
-use super::lookup::Operation;
+use super::index::{Indexes, PartitionIndex};
+use super::lookup::{Operation, Ranges};
 use super::shared;
 use crate::sink::kafka::access::KafkaClientSettings;
 use crate::sink::kafka::admin::FetchMode;
-use crate::sink::{StoredValue, partition_of};
+use crate::sink::{LatestRecords, StoredValue, is_relevant_key, partition_of};
 
-/// The number of offsets in the first range that is searched. Each further range is this many times
-/// as long as the one before.
-const RANGE_FACTOR: i64 = 16;
+type SharedIndex = Arc<tokio::sync::Mutex<PartitionIndex>>;
+type IndexCopies = Indexes<Box<PartitionIndex>>;
+
+/// The indexes by bootstrap servers and partition. They have only committed records.
+static INDEXES: Mutex<BTreeMap<(String, Partition), SharedIndex>> = Mutex::new(BTreeMap::new());
 
 /// What a read does about an open transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +34,10 @@ pub(in crate::sink::kafka) enum Isolation {
     Uncommitted,
 }
 
-/// Returns the key's latest value, or `None` if the topic does not exist.
+/// Returns the key's latest value in its partition, or `None` if the topic does not exist.
+///
+/// It searches until two results agree. A partition's new leader can briefly report an end that
+/// precedes the latest value, and the client does not say at which offset a read has ended.
 pub(in crate::sink::kafka) async fn latest_value(
     settings: KafkaClientSettings,
     topic: &str,
@@ -33,92 +45,199 @@ pub(in crate::sink::kafka) async fn latest_value(
     isolation: Isolation,
     timeout: Duration,
 ) -> Result<Option<StoredValue>, ReadError> {
-    let look_up = |is_uncommitted, transaction_timeout| {
-        let mode = FetchMode {
-            is_uncommitted,
-            buffer_bytes: None,
-        };
-        let topic = topic.to_owned();
-        let key = key.to_vec();
-        shared::run(settings.clone(), mode, timeout, move |operation| {
-            let operation = Operation {
-                transaction_timeout,
-                ..*operation
-            };
-            search_until_stable(&operation, &topic, &key)
-        })
-    };
-    if isolation == Isolation::Committed {
-        return look_up(false, timeout).await;
-    }
-
-    // Reading past a transaction takes another client, which is rarely needed.
-    match look_up(false, Duration::ZERO).await {
-        Err(ReadError::OpenTransaction { .. }) => look_up(true, timeout).await,
-        outcome => outcome,
-    }
-}
-
-/// Searches until two results agree. A partition's new leader can briefly report an end that
-/// precedes the latest value, and the client does not say at which offset a read has ended.
-fn search_until_stable(
-    operation: &Operation<'_>,
-    topic: &str,
-    key: &[u8],
-) -> Result<Option<StoredValue>, ReadError> {
     const MAX_SEARCHES: usize = 4;
-    let mut latest = search(operation, topic.to_owned(), key)?;
-    if latest.is_none() {
-        // A further request would wait behind the client's own for the missing topic.
-        return Ok(None);
-    }
+    let search = Search {
+        settings,
+        topics: vec![topic.to_owned()],
+        key: Some(key.to_vec()),
+        isolation,
+        timeout,
+    };
 
+    let mut latest = None;
     // A running instance changes the value all the time, but then any value will do.
-    for _ in 1..MAX_SEARCHES {
-        let previous = std::mem::replace(&mut latest, search(operation, topic.to_owned(), key)?);
-        if previous == latest {
+    for _ in 0..MAX_SEARCHES {
+        let found = search.run().await?.0.pop_first();
+        let found = found.map(|((_, partition), index)| StoredValue {
+            partition,
+            value: index.records.get(key).and_then(|it| it.value.clone()),
+        });
+        // This also ends at once for a missing topic, where a further request would wait behind the
+        // client's own.
+        if found == latest {
             break;
         }
+        latest = found;
     }
     Ok(latest)
 }
 
-fn search(
-    operation: &Operation<'_>,
-    topic: String,
-    key: &[u8],
-) -> Result<Option<StoredValue>, ReadError> {
-    let count = operation.partitions([&topic].into_iter())?.len();
-    let number = partition_of(key, u32::try_from(count).unwrap_or_default());
-    let Some(number) = number.and_then(|number| i32::try_from(number).ok()) else {
-        return Ok(None);
+/// Returns the latest records in all partitions of each topic that exists.
+pub(super) async fn latest_records(
+    settings: KafkaClientSettings,
+    topics: &[String],
+    isolation: Isolation,
+    timeout: Duration,
+) -> Result<BTreeMap<String, LatestRecords>, ReadError> {
+    let search = Search {
+        settings,
+        topics: topics.to_vec(),
+        key: None,
+        isolation,
+        timeout,
     };
-    let partition = (topic, number);
-    let stored = operation.committed_range(&partition)?;
-    if stored.is_empty() {
-        // A missing permission must show before there is anything to read.
-        let mut probe = [PartitionCursor::probe(partition.clone(), stored.end)];
-        fetch(operation, &mut probe, &mut |_| ControlFlow::Break(()))?;
+
+    let mut latest = BTreeMap::<_, LatestRecords>::new();
+    for ((topic, _), index) in search.run().await?.0 {
+        latest.entry(topic).or_default().merge(index.records);
     }
-    let (mut end, mut length, mut latest) = (stored.end, RANGE_FACTOR, None);
-    while latest.is_none() && end > stored.start {
-        let wanted = end.saturating_sub(length)..end;
-        (end, length) = (wanted.start, length.saturating_mul(RANGE_FACTOR));
-        let mut cursors = [PartitionCursor::new(
-            partition.clone(),
-            stored.clone(),
-            wanted,
-            None,
-        )];
-        fetch(operation, &mut cursors, &mut |record| {
-            if record.key() == Some(key) {
-                latest = Some(record.value().map(<[u8]>::to_vec));
+    Ok(latest)
+}
+
+#[derive(Clone)]
+struct Search {
+    settings: KafkaClientSettings,
+    topics: Vec<String>,
+    /// The only key that is wanted, if not all are.
+    key: Option<Vec<u8>>,
+    isolation: Isolation,
+    timeout: Duration,
+}
+
+impl Search {
+    /// Returns the indexes of the wanted partitions, read to their present ends.
+    async fn run(&self) -> Result<IndexCopies, ReadError> {
+        // An unavailable broker or an open transaction is awaited before any index is locked.
+        let (ranges, has_open_transaction) = self.call(false, Self::find_ranges).await?;
+        if ranges.is_empty() {
+            return Ok(Indexes(BTreeMap::new()));
+        }
+
+        // In a task, because a caller that stops polling for a while must not keep the locks.
+        let mut task = JoinSet::new();
+        task.spawn(self.clone().update_indexes(ranges));
+        let outcome = task.join_next().await.and_then(Result::ok);
+        let mut copy = outcome.unwrap_or(Err(ReadError::Cancelled))?;
+        if !has_open_transaction {
+            return Ok(copy);
+        }
+
+        // Reading past a transaction takes another client, which also returns aborted records.
+        let partitions = Vec::from_iter(copy.0.keys().cloned());
+        let update = self.call(true, move |search, operation| {
+            let ranges = operation.committed_ranges(&partitions)?;
+            copy.update(operation, &ranges, search.key.as_deref())?;
+            Ok(copy.copy())
+        });
+        update.await
+    }
+
+    /// Brings the shared indexes up to these ranges, and returns a copy.
+    async fn update_indexes(self, ranges: Ranges) -> Result<IndexCopies, ReadError> {
+        let mut locked = self.lock(&ranges).await;
+        let update = self.call(false, move |search, operation| {
+            locked.update(operation, &ranges, search.key.as_deref())?;
+            Ok(locked.copy())
+        });
+        update.await
+    }
+
+    /// Returns the committed ranges, and whether an open transaction hides records after them.
+    fn find_ranges(&self, operation: &Operation<'_>) -> Result<(Ranges, bool), ReadError> {
+        let mut partitions = operation.partitions(self.topics.iter())?;
+        if let Some(key) = &self.key {
+            let own = partition_of(key, u32::try_from(partitions.len()).unwrap_or_default());
+            partitions.retain(|(_, number)| u32::try_from(*number).ok() == own);
+        }
+
+        let may_pass = self.isolation == Isolation::Uncommitted;
+        let operation = Operation {
+            transaction_timeout: if may_pass {
+                Duration::ZERO
+            } else {
+                self.timeout
+            },
+            ..*operation
+        };
+        let ranges = match operation.committed_ranges(&partitions) {
+            Err(ReadError::OpenTransaction { .. }) if may_pass => {
+                return Ok((operation.stable_ranges(&partitions)?, true));
             }
-            ControlFlow::Continue(())
-        })?;
+            ranges => ranges?,
+        };
+
+        if self.key.is_some()
+            && let Some((partition, stored)) = ranges.iter().find(|(_, it)| it.is_empty())
+        {
+            // A missing permission must show before there is anything to read.
+            let mut probe = [PartitionCursor::probe(partition.clone(), stored.end)];
+            fetch(&operation, &mut probe, &mut |_| ControlFlow::Break(()))?;
+        }
+        Ok((ranges, false))
     }
-    Ok(Some(StoredValue {
-        partition: number,
-        value: latest.flatten(),
-    }))
+
+    /// Waits for the partitions' indexes. Every caller takes them in the same order.
+    async fn lock(&self, ranges: &Ranges) -> Indexes<OwnedMutexGuard<PartitionIndex>> {
+        let servers = self.settings.config.get("bootstrap.servers");
+        let is_indexed = self.key.as_deref().is_none_or(is_relevant_key);
+
+        let mut locked = BTreeMap::new();
+        for partition in ranges.keys() {
+            let index = if is_indexed {
+                let name = (servers.unwrap_or_default().to_owned(), partition.clone());
+                Arc::clone(INDEXES.lock().entry(name).or_default())
+            } else {
+                SharedIndex::default()
+            };
+            locked.insert(partition.clone(), index.lock_owned().await);
+        }
+        Indexes(locked)
+    }
+
+    /// See [`shared::run`].
+    async fn call<T: Send + 'static>(
+        &self,
+        is_uncommitted: bool,
+        mut read: impl FnMut(&Self, &Operation<'_>) -> Result<T, ReadError> + Send + 'static,
+    ) -> Result<T, ReadError> {
+        let (search, mode) = (self.clone(), FetchMode { is_uncommitted });
+        let read = move |operation: &Operation<'_>| read(&search, operation);
+        shared::run(self.settings.clone(), mode, self.timeout, read).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::sink::kafka::read::tests::{TEST_TIMEOUT, cluster_with};
+
+    #[tokio::test]
+    async fn read_that_is_no_longer_polled_blocks_no_other() {
+        let (cluster, settings) = cluster_with(&[("offsets", 3)]);
+        let topics = ["offsets".to_owned()];
+        let read = || {
+            latest_records(
+                settings.clone(),
+                &topics,
+                Isolation::Committed,
+                TEST_TIMEOUT,
+            )
+        };
+        let name = (cluster.bootstrap_servers(), (topics[0].clone(), 0));
+        let index = Arc::clone(INDEXES.lock().entry(name).or_default());
+
+        let guard = index.lock().await;
+        let mut neglected = Box::pin(read());
+        let unused_count = Arc::strong_count(&index);
+        while Arc::strong_count(&index) == unused_count {
+            assert!(neglected.as_mut().now_or_never().is_none());
+            tokio::task::yield_now().await;
+        }
+        drop(guard);
+
+        let other = tokio::time::timeout(TEST_TIMEOUT, read()).await;
+        assert_eq!(other.unwrap().unwrap().len(), 1);
+    }
 }

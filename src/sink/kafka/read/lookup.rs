@@ -24,6 +24,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The time after which a wait for an open transaction is logged.
 const OPEN_TRANSACTION_NOTICE_DELAY: Duration = Duration::from_secs(3);
 
+/// The offsets that each partition stores.
+pub(super) type Ranges = BTreeMap<Partition, Range<i64>>;
+
 /// The client and limits of one blocking operation.
 pub(super) struct Operation<'a> {
     pub(super) connection: &'a AdminConnection,
@@ -100,11 +103,27 @@ impl Operation<'_> {
 
     /// Returns the offsets that a partition stores, once no open transaction hides any of them.
     pub(super) fn committed_range(&self, partition: &Partition) -> Result<Range<i64>, ReadError> {
-        let ends = self.visible_ends(std::slice::from_ref(partition))?;
-        let starts = self.list_offsets([(partition, Offset::Beginning)].into_iter())?;
-        let bounds = starts.get(partition).zip(ends.get(partition));
-        let (start, end) = bounds.ok_or_else(|| ReadError::Timeout(partition.0.clone()))?;
-        Ok(*start..*end)
+        let mut ranges = self.committed_ranges(std::slice::from_ref(partition))?;
+        let range = ranges.remove(partition);
+        range.ok_or_else(|| ReadError::Timeout(partition.0.clone()))
+    }
+
+    /// Like [`Self::committed_range`], for several partitions.
+    pub(super) fn committed_ranges(&self, partitions: &[Partition]) -> Result<Ranges, ReadError> {
+        self.ranges_until(self.visible_ends(partitions)?)
+    }
+
+    /// Returns the offsets that each partition stores before its first open transaction.
+    pub(super) fn stable_ranges(&self, partitions: &[Partition]) -> Result<Ranges, ReadError> {
+        let queries = partitions.iter().map(|partition| (partition, Offset::End));
+        self.ranges_until(self.list_offsets(queries)?)
+    }
+
+    fn ranges_until(&self, ends: BTreeMap<Partition, i64>) -> Result<Ranges, ReadError> {
+        let starts = self.list_offsets(ends.keys().map(|it| (it, Offset::Beginning)))?;
+        let bounds = starts.into_values().zip(ends);
+        let ranges = bounds.map(|(start, (partition, end))| (partition, start..end));
+        Ok(ranges.collect())
     }
 
     /// Waits until the leaders of assigned partitions have answered the fetches that are under way. A

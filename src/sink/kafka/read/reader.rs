@@ -11,6 +11,7 @@ use super::cursor::PartitionCursor;
 use super::error::{ReadError, grant_command};
 use super::fetch::fetch;
 use super::group::GroupQuery;
+use super::latest::{Isolation, latest_records};
 use super::lookup::Operation;
 use super::shared;
 use crate::sink::kafka::admin::{self, FetchMode, ResourceSettings};
@@ -18,8 +19,8 @@ use crate::sink::kafka::blocking::run_blocking;
 use crate::sink::kafka::inspect::cancellable_metadata;
 use crate::sink::kafka::working_login::WorkingLogin;
 use crate::sink::{
-    BrokerError, BrokerErrorKind, ConfigRecord, ConfigTail, ConsumedRecord, KafkaOptions, Offsets,
-    ReadLimits, RecordRange, RecordSource, TimeWindow, TopicState, Visitor,
+    BrokerError, BrokerErrorKind, ConfigRecord, ConfigTail, ConsumedRecord, KafkaOptions,
+    LatestRecords, Offsets, RecordRange, RecordSource, TimeWindow, TopicState, Visitor,
 };
 
 /// A reader of any number of topics. It has a client only during a read.
@@ -50,15 +51,13 @@ impl KafkaReader {
     pub(crate) async fn open(
         options: &KafkaOptions,
         timeout: Duration,
-        limits: Option<ReadLimits>,
     ) -> Result<Self, BrokerError> {
-        Self::open_with(WorkingLogin::new(options), timeout, limits).await
+        Self::open_with(WorkingLogin::new(options), timeout).await
     }
 
     pub(in crate::sink::kafka) async fn open_with(
         login: WorkingLogin,
         timeout: Duration,
-        limits: Option<ReadLimits>,
     ) -> Result<Self, BrokerError> {
         let settings = login.settings().await?;
         let config = settings.config.clone();
@@ -75,14 +74,10 @@ impl KafkaReader {
         .await?
         .inspect_err(|_| login.on_failure())?;
 
-        let mode = FetchMode {
-            is_uncommitted: false,
-            buffer_bytes: limits.map(|limits| limits.buffer_bytes),
-        };
         Ok(Self {
             login,
             config,
-            mode,
+            mode: FetchMode::default(),
             timeout,
         })
     }
@@ -285,6 +280,21 @@ impl RecordSource for KafkaReader {
             };
         }
         Ok(topics)
+    }
+
+    async fn latest_records(
+        &self,
+        topics: &[String],
+    ) -> Result<BTreeMap<String, LatestRecords>, BrokerError> {
+        let isolation = if self.mode.is_uncommitted {
+            Isolation::Uncommitted
+        } else {
+            Isolation::Committed
+        };
+        let settings = self.login.settings().await?;
+        let latest = latest_records(settings, topics, isolation, self.timeout).await;
+        let latest = latest.inspect_err(|_| self.login.on_failure());
+        latest.map_err(|error| self.explain(&error))
     }
 }
 

@@ -18,10 +18,10 @@ use crate::sink::kafka::access::KafkaClientSettings;
 use crate::sink::kafka::admin::{AdminConnection, FetchMode};
 use crate::sink::{ConsumedRecord, KafkaOptions, RecordRange, TimeWindow};
 
-const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Starts a cluster with these topics and numbers of records. Each value is its record's offset.
-fn cluster_with(
+pub(super) fn cluster_with(
     topics: &[(&str, i64)],
 ) -> (
     MockCluster<'static, DefaultProducerContext>,

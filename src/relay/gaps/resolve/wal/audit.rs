@@ -206,7 +206,7 @@ impl GapAudit {
         }
         if result.missing.is_empty()
             && !result.is_complete()
-            && was_read_by_debezium(config, &gap, limits).await
+            && was_read_by_debezium(config, &gap).await
         {
             (result.doubt, result.omitted_rows) = (None, None);
             result.audit.assume_delivered();
@@ -439,25 +439,17 @@ fn assume(
 }
 
 /// Returns whether Debezium's stored offset accounts for the slot's move.
-pub(super) async fn was_read_by_debezium(
-    config: &PostgresSettings,
-    gap: &Gap,
-    limits: Option<AuditLimits>,
-) -> bool {
+pub(super) async fn was_read_by_debezium(config: &PostgresSettings, gap: &Gap) -> bool {
     let Some(position) = gap.moved_to.filter(|_| gap.was_read && !gap.is_tentative) else {
         return false;
     };
-    let offset = find_debezium_offset(config, limits).await;
+    let offset = find_debezium_offset(config).await;
     offset.is_some_and(|offset| !offset.is_behind(Lsn::new(position)))
 }
 
-pub(super) async fn find_debezium_offset(
-    config: &PostgresSettings,
-    limits: Option<AuditLimits>,
-) -> Option<DebeziumOffset> {
-    let limits = limits.map(|limits| limits.topics);
+pub(super) async fn find_debezium_offset(config: &PostgresSettings) -> Option<DebeziumOffset> {
     // outboxd's own offset also passes the events that nobody delivered.
-    match offsets::find_debezium_offset(config, limits).await {
+    match offsets::find_debezium_offset(config).await {
         OffsetLookup::There(offset) => Some(offset),
         OffsetLookup::None | OffsetLookup::Unknown(_) => None,
     }

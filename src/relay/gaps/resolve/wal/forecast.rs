@@ -8,7 +8,6 @@ use super::audit::{audit_briefly, was_read_by_debezium};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, GapPeriod, GapState, advice};
-use crate::relay::audit::AuditLimits;
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{Gap, routing_hash};
 use crate::relay::gaps::resolve::outcome::GapOutcome;
@@ -112,7 +111,7 @@ async fn has_newer_state(
 impl ExpectedGap {
     /// Returns `None` if the period is shown to have no missing event.
     async fn examine(config: &PostgresSettings, mut gap: Gap) -> Option<Self> {
-        if was_read_by_debezium(config, &gap, Some(AuditLimits::new(config))).await {
+        if was_read_by_debezium(config, &gap).await {
             gap.is_tentative = true;
         }
 

@@ -11,7 +11,6 @@ use super::audit::{BRIEF_AUDIT_TIMEOUT, audit_briefly, find_debezium_offset};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{ErrorChain, advice, list_names};
-use crate::relay::audit::AuditLimits;
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::Gap;
 use crate::relay::gaps::resolve::resolver::{AUDIT_LOCK, run_on_thread};
@@ -99,7 +98,7 @@ pub(crate) async fn check_older_rows(
 }
 
 async fn has_debezium_streamed(config: &PostgresSettings) -> bool {
-    let lookup = find_debezium_offset(config, Some(AuditLimits::new(config)));
+    let lookup = find_debezium_offset(config);
     let offset = timeout(BRIEF_AUDIT_TIMEOUT, Box::pin(lookup)).await;
     matches!(offset, Ok(Some(offset)) if !offset.in_snapshot)
 }

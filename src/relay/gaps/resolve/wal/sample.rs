@@ -215,10 +215,7 @@ mod tests {
             (29, 400, &[0, 2], Some(Omission::Memory)),
             (40, 100, &[0], Some(Omission::TableBytes)),
         ] {
-            let topics = ReadLimits {
-                buffer_bytes: 0,
-                max_bytes: 0,
-            };
+            let topics = ReadLimits { max_bytes: 0 };
             let limits = AuditLimits {
                 rows,
                 row_bytes: 0,

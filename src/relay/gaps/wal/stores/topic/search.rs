@@ -21,8 +21,10 @@ impl StateTopic<'_> {
     /// Returns this slot's state under any key and in any partition, and those of the other slots. A
     /// key moves when partitions are added, and changes with `topic.prefix` or an upgrade of the server.
     pub(super) async fn read_all_keys(&self, topic: &str) -> Result<FoundStates> {
-        let values = offsets::all_values(self.config, topic).await;
-        let values = values.map_err(TransactionSetupError::Transient)?;
+        let records = offsets::latest_records(self.config, topic).await;
+        let values = records
+            .map_err(TransactionSetupError::Transient)?
+            .into_values();
 
         let (mut own, mut inherited) = (None, None);
         let mut others = Vec::new();
