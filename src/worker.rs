@@ -5,7 +5,8 @@
 //! - `plan` decides which connectors run, `fleet` applies that, and `member` runs one.
 //! - `sharing` leaves connectors to the replicas that `preference` selects.
 //! - `reporter` tells the other replicas about the connectors, in the format of `status_records`.
-//! - `requests` turns the REST API's requests into records.
+//! - `requests` turns the REST API's requests into records, and `freshness` has them wait for the
+//!   other replicas' records.
 //! - `idle_slots` watches the slots of deleted connectors.
 //! - `offsets` lets Kafka Connect take the connectors back.
 //! - `host` has all I/O apart from the config topic, so that tests can replace it.
@@ -15,6 +16,7 @@
 //! which stands by.
 
 mod fleet;
+mod freshness;
 mod host;
 mod idle_slots;
 mod member;
@@ -46,11 +48,12 @@ use crate::model::{Problem, scale_interval};
 use crate::ops::{Monitor, Registrar, WorkerStatus};
 use crate::relay::RunFailure;
 use fleet::Fleet;
+use freshness::Freshness;
 use host::{ThreadHost, WorkerHost};
 use member::Launcher;
 use retention::RetentionWatch;
 
-/// The interval between reads of the config topic.
+/// The interval between reads of the config topic, unless a request needs one.
 const READ_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which a connector that cannot be loaded is tried again, and the group is checked.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -70,6 +73,7 @@ struct Shared {
     config: Arc<WorkerConfig>,
     host: Arc<dyn WorkerHost>,
     state: Mutex<State>,
+    freshness: Arc<Freshness>,
     validations: Semaphore,
     started_at: Instant,
     shutdown: CancellationToken,
@@ -77,6 +81,7 @@ struct Shared {
 
 struct State {
     store: ConfigStore,
+    freshness: Arc<Freshness>,
     fleet: Fleet,
     status: WorkerStatus,
     retention: RetentionWatch,
@@ -117,8 +122,10 @@ impl Worker {
             exits: exit_sender,
             shutdown: shutdown.clone(),
         };
+        let freshness = Arc::<Freshness>::default();
         let state = State {
             store: ConfigStore::new(Arc::clone(&config.settings.topic)),
+            freshness: Arc::clone(&freshness),
             fleet: Fleet::new(launcher, files),
             status: monitor.enable_worker(),
             retention: RetentionWatch::default(),
@@ -129,6 +136,7 @@ impl Worker {
             config,
             host,
             state: Mutex::new(state),
+            freshness,
             validations: Semaphore::new(MAX_VALIDATIONS),
             started_at: Instant::now(),
             shutdown,
@@ -151,13 +159,9 @@ impl Worker {
             // Connectors from files do not wait for the brokers.
             shared.state.lock().await.reconcile(false).await;
             loop {
-                let mut state = shared.state.lock().await;
-                state.refresh(false).await;
-                if state.obstacle.is_none() {
-                    state.fleet.offsets.write_if_due(topic).await;
-                }
-                drop(state);
-                tokio::time::sleep(scale_interval(READ_INTERVAL)).await;
+                shared.state.lock().await.refresh(false).await;
+                let demand = shared.freshness.wait_for_demand();
+                let _ = tokio::time::timeout(scale_interval(READ_INTERVAL), demand).await;
             }
         };
         // After a shutdown request, `follow` would replace the connectors that are still stopping.
@@ -171,7 +175,7 @@ impl Worker {
         let mut state = shared.state.lock().await;
         state.fleet.join().await;
         if state.obstacle.is_none() {
-            let write = state.fleet.offsets.write(topic);
+            let write = state.fleet.offsets.write_all(topic);
             if tokio::time::timeout(FINAL_WRITE_TIMEOUT, write)
                 .await
                 .is_err()
@@ -188,14 +192,15 @@ impl Worker {
 }
 
 impl State {
-    /// Reads the topic to its end and applies it. Listing groups is slow on a large cluster, so the
-    /// group is checked only if something may be written or started.
+    /// Reads the topic to its end, applies it, and stores the offsets that are due. Listing groups is
+    /// slow on a large cluster, so the group is checked only if something may be written or started.
     async fn refresh(&mut self, is_before_write: bool) {
         let is_retry_due = self.next_retry <= Instant::now();
         if is_retry_due {
             self.next_retry = Instant::now() + scale_interval(RETRY_INTERVAL);
         }
         let needs_check = is_before_write || is_retry_due || self.obstacle.is_some();
+        self.freshness.begin_read();
         let read = self.store.read().await;
         let has_read = read.is_ok();
         self.obstacle = match read {
@@ -203,12 +208,17 @@ impl State {
             read => read.err(),
         };
         self.reconcile(is_retry_due).await;
+        self.freshness.end_read(has_read);
+
         if has_read {
             self.retention.check_if_due(&*self.store.topic).await;
             self.status.set_loaded(self.store.cluster_id.clone());
         }
         self.status
             .report(self.obstacle.clone().or_else(|| self.retention.problem()));
+        self.fleet
+            .store_offsets(&*self.store.topic, self.obstacle.as_ref())
+            .await;
     }
 
     async fn reconcile(&mut self, is_retry_due: bool) {

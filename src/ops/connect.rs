@@ -84,7 +84,8 @@ pub(super) fn routes(state: &AppState) -> Router<AppState> {
         .merge(loggers::routes())
 }
 
-/// Delays a request until a worker knows its connectors, so that none is reported as missing.
+/// Delays a request until a worker knows its connectors, including the latest changes through other
+/// replicas, so that none is reported as missing or outdated.
 async fn wait_for_worker(
     Shared(state): Shared<AppState>,
     request: Request,
@@ -96,6 +97,10 @@ async fn wait_for_worker(
         if is_read { READ_WAIT } else { CHANGE_WAIT },
     )
     .await?;
+
+    if let Some(registrar) = &state.registrar {
+        registrar.catch_up().await;
+    }
     Ok(next.run(request).await)
 }
 

@@ -9,6 +9,10 @@ use crate::model::{Lsn, SubmittedConfig, TargetState};
 
 #[async_trait]
 pub(crate) trait Registrar: Send + Sync {
+    /// Waits until this process has applied the changes that any replica has stored so far. Gives up
+    /// after a few seconds, and at once while the store is known to be unavailable.
+    async fn catch_up(&self);
+
     /// Stores a change and applies it in this process.
     async fn apply(&self, name: &str, change: ConnectorChange) -> Result<ChangeOutcome, Refusal>;
 

@@ -105,6 +105,17 @@ impl ReportBoard {
         board.foreign.insert(name.to_owned(), (report, written_at));
     }
 
+    /// Returns whether a report has this replica's address, and was written before it started. If the
+    /// author is still alive, it will repeat the report.
+    pub(crate) fn may_be_predecessors(
+        &self,
+        report: &ConnectorReport,
+        written_at: Duration,
+    ) -> bool {
+        let started_at = self.0.lock().started_at;
+        written_at < started_at && self.worker_id().as_ref() == Some(&report.worker_id)
+    }
+
     /// Returns whether another replica's report was written before this replica started.
     pub(super) fn predates_start(&self, name: &str) -> bool {
         let board = self.0.lock();

@@ -43,6 +43,12 @@ impl ConnectorStatus {
         }
     }
 
+    /// Returns whether an unavailable database is what keeps the connector from delivering.
+    pub(crate) fn is_awaiting_database(&self) -> bool {
+        let stoppage = self.verdict(clock::now()).stoppage;
+        stoppage.is_some_and(|problem| problem.cause == Cause::DatabaseUnavailable)
+    }
+
     /// Returns whether another instance has the log, or all polled tables.
     pub(super) fn is_on_standby(&self) -> bool {
         let verdict = self.verdict(clock::now());

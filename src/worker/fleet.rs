@@ -14,6 +14,8 @@ use super::store::{Restarts, StoredConnector};
 use crate::config::Connector;
 use crate::driver;
 use crate::model::{Problem, TargetState};
+use crate::ops::Involvement;
+use crate::sink::ConfigTopic;
 
 pub(super) struct Fleet {
     launcher: Launcher,
@@ -114,8 +116,11 @@ impl Fleet {
 
         let mut ending = Vec::new();
         for (name, member) in &mut self.members {
-            if member.is_running() && modes.get(name) == Some(&Mode::Elsewhere) {
-                self.offsets.on_handover();
+            // A replica without brokers could write the offset only after another has taken over.
+            let is_cut_off = member.is_running() && modes.get(name) == Some(&Mode::Held);
+            if let Some(task) = member.task.as_mut().filter(|_| is_cut_off) {
+                task.offset = None;
+                self.offsets.retain(|connector| connector != name);
             }
             if let Some(task) = &mut member.task
                 && !task.fits(modes.get(name), obstacle)
@@ -257,13 +262,43 @@ impl Fleet {
         }
     }
 
+    /// Writes the offsets that are due. That is the last attempt for a deleted connector, because a
+    /// later one could follow its teardown, and for one that another replica may take over meanwhile.
+    pub(super) async fn store_offsets(
+        &mut self,
+        topic: &dyn ConfigTopic,
+        obstacle: Option<&Problem>,
+    ) {
+        if obstacle.is_none() {
+            self.offsets.write_if_due(topic).await;
+        }
+
+        let is_delayed = obstacle.is_some() || self.offsets.has_failed();
+        self.offsets.retain(|name| {
+            let member = self.members.get(name);
+            member.is_some_and(|member| !is_delayed || !member.is_interrupted())
+        });
+    }
+
+    /// Passes the tasks' new positions on. The first cannot wait, because it shows that the slot has
+    /// existed. Neither can the last, because another reader may follow at any time.
     fn collect_offsets(&mut self) {
         for task in self.members.values_mut().filter_map(|it| it.task.as_mut()) {
-            if let (Some((key, last)), Some(confirmed)) =
-                (&mut task.offset, task.status.confirmed())
+            let Some((key, last)) = &mut task.offset else {
+                continue;
+            };
+            let is_first = last.is_none();
+            if let Some(confirmed) = task.status.confirmed()
                 && last.replace(confirmed) != Some(confirmed)
             {
                 self.offsets.add(key, confirmed);
+            }
+
+            match task.status.involvement() {
+                // The offset would replace a later one from the replica that has taken over.
+                Involvement::Absent => self.offsets.retain(|name| name != task.status.name()),
+                Involvement::Reading if !is_first && !task.finished.is_cancelled() => {}
+                _ => self.offsets.expedite(key),
             }
         }
     }

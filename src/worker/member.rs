@@ -14,7 +14,9 @@ use super::store::Restarts;
 use crate::config::{ConfigErrors, Connector, WorkerConfig, mask_secrets, reduce_to_slot};
 use crate::driver;
 use crate::model::{Cause, Lsn, Problem, SubmittedConfig, TargetState};
-use crate::ops::{ConnectorInfo, ConnectorStatus, IdleState, Monitor, Registration, Standing};
+use crate::ops::{
+    ConnectorInfo, ConnectorStatus, IdleState, Involvement, Monitor, Registration, Standing,
+};
 use crate::relay::RunFailure;
 
 /// A callback that adds a connector to the monitor.
@@ -117,6 +119,19 @@ impl Member {
     pub(super) fn standing(&self) -> Standing {
         let task = self.task.as_ref().filter(|_| self.is_running());
         task.map_or(Standing::Unable, |task| task.status.standing())
+    }
+
+    /// Returns whether the connector should be reading here, but is not.
+    pub(super) fn is_interrupted(&self) -> bool {
+        let task = self.task.as_ref().filter(|_| self.is_running());
+        task.is_some_and(|Task { status, .. }| {
+            status.involvement() == Involvement::Halted && !status.desired_state().paused
+        })
+    }
+
+    pub(super) fn is_awaiting_database(&self) -> bool {
+        let task = self.task.as_ref().filter(|_| self.is_running());
+        task.is_some_and(|task| task.status.is_awaiting_database())
     }
 
     pub(super) fn is_restart_requested(&self, restarts: Restarts) -> bool {

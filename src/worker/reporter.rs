@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
 use super::status_records::{decode, encode_connector, encode_task};
 use crate::model::{AdvertisedAddress, scale_interval};
@@ -42,6 +43,8 @@ struct ReportExchange {
     topic: Arc<dyn StatusTopic>,
     monitor: Monitor,
     worker: WorkerStatus,
+    /// The ID that marks this process's records. Several replicas can advertise one address.
+    process: String,
     may_write: Arc<AtomicBool>,
     /// This replica's reports that no other has replaced, with the time of their last write.
     written: BTreeMap<String, (ConnectorReport, Instant)>,
@@ -64,6 +67,7 @@ impl Reporter {
             topic,
             monitor: monitor.clone(),
             worker: monitor.enable_worker(),
+            process: Uuid::new_v4().to_string(),
             may_write: Arc::clone(&reporter.may_write),
             written: BTreeMap::new(),
             reading: BTreeSet::new(),
@@ -142,11 +146,11 @@ impl ReportExchange {
     async fn read(&mut self) -> Result<(), BrokerError> {
         let records = self.topic.read_recent(MAX_RECORD_AGE).await?;
         let board = self.worker.reports();
-        let own_id = board.worker_id();
 
-        for (name, report) in records.iter().filter_map(decode) {
-            match report {
-                Some((own, _)) if Some(&own.worker_id) == own_id.as_ref() => {
+        for (name, dated) in records.iter().filter_map(decode) {
+            match dated {
+                Some(dated) if dated.process.as_ref() == Some(&self.process) => {
+                    let own = dated.report;
                     board.set_foreign(name, None);
                     // It can follow a record that another replica wrote at the same time.
                     if own.involvement == Involvement::Absent {
@@ -157,6 +161,13 @@ impl ReportExchange {
                 }
                 foreign => {
                     self.written.remove(name);
+                    let foreign = foreign.map(|dated| {
+                        let written_at = dated.written_at();
+                        (dated.report, written_at)
+                    });
+                    let foreign = foreign.filter(|(report, written_at)| {
+                        !board.may_be_predecessors(report, *written_at)
+                    });
                     board.set_foreign(name, foreign);
                 }
             }
@@ -203,7 +214,7 @@ impl ReportExchange {
             if pair.is_none_or(|(report, last)| has_news(report, last)) {
                 records.push(encode_task(name, report.as_ref()));
             }
-            records.push(encode_connector(name, report.as_ref()));
+            records.push(encode_connector(name, report.as_ref(), &self.process));
         }
         self.topic.write(records).await?;
 

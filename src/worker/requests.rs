@@ -32,6 +32,11 @@ pub(super) struct Requests(pub(super) Arc<Shared>);
 
 #[async_trait]
 impl Registrar for Requests {
+    async fn catch_up(&self) {
+        let read = self.0.freshness.wait_for_read();
+        self.0.shutdown.run_until_cancelled(read).await;
+    }
+
     async fn apply(&self, name: &str, change: ConnectorChange) -> Result<ChangeOutcome, Refusal> {
         let (shared, name) = (Arc::clone(&self.0), name.to_owned());
         // A client that disconnects must not interrupt the change.

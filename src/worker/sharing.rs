@@ -54,6 +54,9 @@ struct History {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum TakeoverOutcome {
     None,
+    /// The replica has stood by, and has not had the source since.
+    Pending,
+    /// The replica has had the source, so it can reach the database unless that has an outage.
     OnProbation,
     /// The replica claims no more, because the connector would only move back and forth.
     Failed,
@@ -178,14 +181,25 @@ impl History {
     /// Returns whether the preferred replica should have the others leave the connector to it.
     fn may_claim(&mut self, member: &Member) -> bool {
         let standing = member.standing();
+        // An outage says nothing about this replica, so its time does not count.
+        if self.takeover == TakeoverOutcome::OnProbation && member.is_awaiting_database() {
+            self.standing = None;
+        }
         let unchanged = self.standing.filter(|(last, _)| *last == standing);
         let since = unchanged.map_or_else(Instant::now, |(_, since)| since);
         self.standing = Some((standing, since));
         self.unclaimed_since = None;
 
         self.takeover = match (self.takeover, standing) {
-            (TakeoverOutcome::None, Standing::Standby) => TakeoverOutcome::OnProbation,
-            (TakeoverOutcome::OnProbation, Standing::Unable) if since.elapsed() >= FAILURE_TIME => {
+            (TakeoverOutcome::None | TakeoverOutcome::OnProbation, Standing::Standby) => {
+                TakeoverOutcome::Pending
+            }
+            (TakeoverOutcome::Pending, Standing::Delivering | Standing::Snapshot) => {
+                TakeoverOutcome::OnProbation
+            }
+            (TakeoverOutcome::Pending | TakeoverOutcome::OnProbation, Standing::Unable)
+                if since.elapsed() >= FAILURE_TIME =>
+            {
                 TakeoverOutcome::Failed
             }
             (_, Standing::Delivering) if since.elapsed() >= PROBATION_TIME => TakeoverOutcome::None,
@@ -197,7 +211,7 @@ impl History {
     /// Returns the mode in which another replica stays idle, or `None` if it runs the connector.
     fn defer(&mut self, name: &str, member: &Member, facts: Circumstances) -> Option<Mode> {
         self.standing = None;
-        if self.takeover == TakeoverOutcome::OnProbation {
+        if self.takeover != TakeoverOutcome::Failed {
             self.takeover = TakeoverOutcome::None;
         }
 

@@ -20,21 +20,34 @@ struct Extension {
 }
 
 #[derive(Serialize, Deserialize)]
-struct DatedReport {
+pub(super) struct DatedReport {
     #[serde(flatten)]
-    report: ConnectorReport,
+    pub(super) report: ConnectorReport,
     /// The Unix time of the write, in milliseconds.
     written_at: u64,
+    /// The random ID of the process that has written it. Releases up to 0.1.5 write none.
+    pub(super) process: Option<String>,
+}
+
+impl DatedReport {
+    pub(super) const fn written_at(&self) -> Duration {
+        Duration::from_millis(self.written_at)
+    }
 }
 
 /// Returns the connector's record, which is a tombstone without a report.
-pub(super) fn encode_connector(name: &str, report: Option<&ConnectorReport>) -> ConfigRecord {
+pub(super) fn encode_connector(
+    name: &str,
+    report: Option<&ConnectorReport>,
+    process: &str,
+) -> ConfigRecord {
     let value = report.map(|report| {
         let mut value = encode_state(&report.connector, report);
         if let Some(fields) = value.as_object_mut() {
             let dated = DatedReport {
                 report: report.clone(),
                 written_at: u64::try_from(clock::unix_time().as_millis()).unwrap_or_default(),
+                process: Some(process.to_owned()),
             };
             fields.insert("outboxd".to_owned(), json!(dated));
         }
@@ -49,14 +62,12 @@ pub(super) fn encode_task(name: &str, report: Option<&ConnectorReport>) -> Confi
     to_record(format!("{TASK}{name}-0"), value)
 }
 
-/// Returns the name in a connector's record, and its report and Unix time if outboxd has written it.
-pub(super) fn decode(record: &ConfigRecord) -> Option<(&str, Option<(ConnectorReport, Duration)>)> {
+/// Returns the name in a connector's record, and its report if outboxd has written it.
+pub(super) fn decode(record: &ConfigRecord) -> Option<(&str, Option<DatedReport>)> {
     let name = record.key.strip_prefix(CONNECTOR)?;
     let value = record.value.as_deref().unwrap_or_default();
     let extension = serde_json::from_slice::<Extension>(value).ok();
-    let dated = extension.map(|extension| extension.outboxd);
-    let report = dated.map(|it| (it.report, Duration::from_millis(it.written_at)));
-    Some((name, report))
+    Some((name, extension.map(|extension| extension.outboxd)))
 }
 
 fn encode_state(state: &ReportedState, report: &ConnectorReport) -> Value {
@@ -87,15 +98,16 @@ mod tests {
         let mut value: Value = serde_json::from_str(&text).unwrap();
         let record = to_record("status-connector-claims".to_owned(), Some(value.clone()));
 
-        let Some(("claims", Some((report, written_at)))) = decode(&record) else {
+        let Some(("claims", Some(dated))) = decode(&record) else {
             panic!("the record has no report");
         };
-        assert_eq!(written_at, Duration::from_secs(1_798_800_101));
+        assert_eq!(dated.process, None);
+        assert_eq!(dated.written_at(), Duration::from_secs(1_798_800_101));
 
         // A new record has a new time.
         value["outboxd"]["written_at"].take();
-        let rewritten = encode_connector("claims", Some(&report)).value.unwrap();
-        let mut rewritten: Value = serde_json::from_slice(&rewritten).unwrap();
+        let rewritten = encode_connector("claims", Some(&dated.report), "process");
+        let mut rewritten: Value = serde_json::from_slice(&rewritten.value.unwrap()).unwrap();
         rewritten["outboxd"]["written_at"].take();
         assert_preserved(&value.to_string(), &rewritten.to_string());
     }

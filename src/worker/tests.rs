@@ -1,10 +1,13 @@
 //! Tests of the records and the store, and a model in which the whole worker runs without servers.
 //!
-//! `replica` runs the real worker against `peers`, which report to `oracle`. `seeds` and `scripts`
-//! supply the requests and the faults. `sharing` has several replicas compete for the connectors.
+//! `replica` runs the real worker against `peers`, which report to `oracle`. `seeds`, `scripts`,
+//! `offsets` and `reads` supply the requests and the faults. `sharing` has several replicas compete
+//! for the connectors.
 
+mod offsets;
 mod oracle;
 mod peers;
+mod reads;
 mod replica;
 mod scripts;
 mod seeds;

@@ -82,7 +82,7 @@ impl ConnectorStatus {
         ConnectorReport {
             worker_id: worker_id.to_owned(),
             version,
-            involvement: self.involvement(&state),
+            involvement: self.involvement_in(&state),
             connector: ReportedState {
                 state: connector_state.to_owned(),
                 trace: idle.and(trace.clone()),
@@ -96,7 +96,11 @@ impl ConnectorStatus {
         }
     }
 
-    fn involvement(&self, state: &ConnectorHealthState) -> Involvement {
+    pub(crate) fn involvement(&self) -> Involvement {
+        self.involvement_in(&self.health().state())
+    }
+
+    fn involvement_in(&self, state: &ConnectorHealthState) -> Involvement {
         let is_left = matches!(
             self.registration(),
             Some(Registration::Stored { is_left: true, .. })

@@ -75,6 +75,8 @@ pub(super) struct Oracle {
     /// The position that each offset should have, and the keys for which it is not stored yet.
     offsets: BTreeMap<String, u64>,
     pub(super) unstored_offsets: BTreeSet<String>,
+    /// The number of offsets that have been stored.
+    pub(super) offset_writes: usize,
 }
 
 impl Oracle {
@@ -286,6 +288,7 @@ impl Oracle {
         for run in self.runs.values_mut() {
             run.was_paused = run.status.desired_state().paused;
         }
+        self.forget_deleted_offsets();
         self.check_memory()
     }
 
@@ -314,6 +317,16 @@ impl Oracle {
         }
     }
 
+    /// Forbids any further write of a deleted connector's offset, which could follow a teardown.
+    pub(super) fn forget_deleted_offsets(&mut self) {
+        let exists = |key: &String| {
+            let (name, _): (String, Value) = serde_json::from_str(key).unwrap();
+            self.view.configs.contains_key(&name)
+        };
+        self.offsets.retain(|key, _| exists(key));
+        self.unstored_offsets.retain(exists);
+    }
+
     /// Requires that each offset is the last position that its connector has confirmed.
     pub(super) fn check_offsets(
         &mut self,
@@ -332,6 +345,7 @@ impl Oracle {
 
             if is_stored {
                 self.unstored_offsets.remove(key);
+                self.offset_writes += 1;
             }
         }
         Ok(())

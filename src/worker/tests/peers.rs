@@ -111,6 +111,8 @@ pub(super) struct Peers {
     pub(super) shutdown: CancellationToken,
     /// The name of each connector that has started, in order.
     pub(super) starts: Mutex<Vec<String>>,
+    /// The number of reads of the config topic that have begun.
+    pub(super) reads: Mutex<usize>,
 }
 
 impl Peers {
@@ -123,6 +125,7 @@ impl Peers {
             monitor: Monitor::new("test"),
             shutdown: CancellationToken::new(),
             starts: Mutex::default(),
+            reads: Mutex::default(),
         })
     }
 
@@ -170,6 +173,7 @@ impl ConfigTopic for Peers {
     }
 
     async fn read(&self, from: i64) -> Result<ConfigTail, BrokerError> {
+        *self.reads.lock() += 1;
         sleep(LATENCY).await;
         self.judge(|oracle| oracle.check_settled(self.monitor.connector_names()));
 

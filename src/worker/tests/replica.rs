@@ -88,6 +88,7 @@ impl Replica {
         self.peers.judge(|oracle| {
             exit???;
             ensure!(oracle.runs.is_empty(), "a connector outlives the worker");
+            oracle.forget_deleted_offsets();
             ensure!(oracle.unstored_offsets.is_empty() || !is_writable || !oracle.may_start);
             Ok(())
         });

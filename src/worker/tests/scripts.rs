@@ -20,7 +20,7 @@ const ABANDONED_WAL: &str = "outboxd_abandoned_slot_retained_wal_bytes";
 const INTERVAL: Duration = Duration::from_secs(35);
 
 /// Starts a replica, and registers connectors that are named after their slots.
-async fn start_with(names: &[&str]) -> Replica {
+pub(super) async fn start_with(names: &[&str]) -> Replica {
     let replica = Replica::start(Peers::new("replica", &Cluster::new()));
     for name in names {
         assert_eq!(replica.put(name, name).await, Ok(ChangeOutcome::Created));
@@ -29,13 +29,17 @@ async fn start_with(names: &[&str]) -> Replica {
 }
 
 impl Replica {
-    async fn request(&self, name: &str, change: ConnectorChange) -> Result<ChangeOutcome, Refusal> {
+    pub(super) async fn request(
+        &self,
+        name: &str,
+        change: ConnectorChange,
+    ) -> Result<ChangeOutcome, Refusal> {
         let answer = self.send(name, change).await.unwrap();
         sleep(LATENCY).await;
         answer
     }
 
-    async fn put(&self, name: &str, slot: &str) -> Result<ChangeOutcome, Refusal> {
+    pub(super) async fn put(&self, name: &str, slot: &str) -> Result<ChangeOutcome, Refusal> {
         let change = ConnectorChange::Replace(config(name, slot));
         self.request(name, change).await
     }
@@ -45,7 +49,7 @@ impl Replica {
         self.peers.cluster.lock().append(&[update.encode(name)]);
     }
 
-    fn store(&self, name: &str) {
+    pub(super) fn store(&self, name: &str) {
         self.write(name, &Update::Config(Some(config(name, name))));
     }
 
@@ -67,7 +71,7 @@ impl Replica {
         line.rsplit(' ').next().map(str::to_owned)
     }
 
-    async fn finish(mut self) {
+    pub(super) async fn finish(mut self) {
         self.stop().await;
         self.peers.cluster.lock().assert_no_violation("the script");
     }

@@ -2,6 +2,7 @@
 
 mod answers;
 mod deployment;
+mod offsets;
 mod world;
 
 use std::time::Duration;
@@ -168,6 +169,39 @@ async fn failed_takeover_is_repeated_only_after_a_restart() {
     }
     deployment.settle().await;
     deployment.assert_balanced();
+}
+
+#[tokio::test(start_paused = true)]
+async fn database_outage_after_a_takeover_is_no_failure() {
+    let deployment = Deployment::start(6, 3).await;
+    for replica in &deployment.replicas {
+        replica.set_fault(Some(Fault::NoDatabase));
+    }
+    sleep(Duration::from_secs(25)).await;
+
+    for replica in &deployment.replicas {
+        replica.set_fault(None);
+    }
+    deployment.settle().await;
+    deployment.assert_balanced();
+}
+
+#[tokio::test(start_paused = true)]
+async fn takeover_that_never_reaches_the_database_is_not_repeated() {
+    let mut deployment = Deployment::start(6, 1).await;
+    deployment.add(Some(Fault::DisconnectsOnTakeover)).await;
+    sleep(LONG_TIME).await;
+    assert_eq!(deployment.distribution(), [6, 0]);
+    assert_eq!(deployment.worst(|slot| slot.takeovers), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn takeover_that_fails_after_it_has_delivered_is_not_repeated() {
+    let deployment = Deployment::start(6, 2).await;
+    deployment.replicas[1].set_fault(Some(Fault::FailsOnTakeover));
+    sleep(LONG_TIME).await;
+    assert_eq!(deployment.distribution(), [6, 0]);
+    assert_eq!(deployment.worst(|slot| slot.takeovers), 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -44,7 +44,7 @@ impl Registration {
         registration
     }
 
-    /// Registers the connector, and waits until its offset is past an event with this key.
+    /// Registers the connector, and waits until it has delivered an event with this key.
     async fn register(&self, key: &str) {
         let api = &self.worker.api;
         let (code, body) = api.register(NAME, &registrable(&self.file)).await;
@@ -60,13 +60,21 @@ impl Registration {
         })
         .await;
 
-        let before = "SELECT (pg_current_wal_insert_lsn() - '0/0')::text";
-        let before = self.database.query_text(before).await.unwrap();
         self.write(key).await;
         keys_until(&self.database, key).await;
+    }
+
+    /// Returns the slot's confirmed position.
+    async fn slot_position(&self) -> u64 {
+        let sql = "SELECT (confirmed_flush_lsn - '0/0')::text FROM pg_replication_slots
+                   WHERE slot_name = current_database()";
+        let position = self.database.query_text(sql).await;
+        position.unwrap().parse().unwrap()
+    }
+
+    async fn wait_for_offset(&self, position: u64) {
         eventually("the offset is stored", async || {
-            let lsn = self.offset()?["lsn"].as_u64()?;
-            (lsn > before.parse().unwrap()).then_some(())
+            (self.offset()?["lsn"].as_u64()? >= position).then_some(())
         })
         .await;
     }
@@ -93,7 +101,9 @@ impl Registration {
 
     async fn delete(&self) {
         self.request("DELETE", "").await;
+        let offset = self.offset().expect("an offset");
         self.wait_until_stopped().await;
+        assert_eq!(offset["lsn"], self.slot_position().await);
     }
 
     async fn execute(&self, sql: &str) {
@@ -137,9 +147,11 @@ async fn own_offset_closes_no_gap_and_keeps_no_slot() {
     registration.write("lost").await;
     let consume = "SELECT pg_logical_slot_get_binary_changes('$N', NULL, NULL, 'proto_version', '1', 'publication_names', '$N')";
     registration.execute(consume).await;
+    let consumed = registration.slot_position().await;
 
     registration.request("PUT", "/resume").await;
     registration.deliver("second").await;
+    registration.wait_for_offset(consumed).await;
     let gap = wait_for_open_gap(&registration.worker.process, "unknown").await;
     let audit = registration.file.run_command("audit", &["--gap", &gap.id]);
     audit.assert_exit(1, &[]);

@@ -88,6 +88,35 @@ async fn own_failure_wins_over_the_report_of_a_dead_predecessor() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn replicas_with_one_address_keep_each_others_reports() {
+    let mut deployment = Deployment::start(1, 0).await;
+    deployment.common_host = Some("connect".to_owned());
+    for _ in 0..3 {
+        deployment.add(None).await;
+    }
+    deployment.settle().await;
+
+    let written = deployment.world.lock().statuses.end;
+    for _ in 0..60 {
+        assert_eq!(deployment.answer().involvement, Involvement::Reading);
+        sleep(Duration::from_secs(1)).await;
+    }
+    assert!(deployment.world.lock().statuses.end - written <= 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn restarted_replica_ignores_the_reports_of_its_former_process() {
+    let mut deployment = Deployment::start(1, 0).await;
+    deployment.common_host = Some("connect".to_owned());
+    deployment.add(None).await;
+    deployment.replicas.remove(0).kill();
+
+    deployment.write("c0", &Update::Target(Some(TargetState::Stopped)));
+    deployment.add(None).await;
+    assert_eq!(deployment.answer().connector.state, "STOPPED");
+}
+
+#[tokio::test(start_paused = true)]
 async fn report_ages_from_its_write() {
     let mut deployment = Deployment::start(1, 1).await;
     deployment.replicas.remove(0).kill();

@@ -56,6 +56,8 @@ impl Replica {
 pub(super) struct Deployment {
     pub(super) world: Arc<Mutex<World>>,
     pub(super) replicas: Vec<Replica>,
+    /// The host that all further replicas advertise, instead of one each.
+    pub(super) common_host: Option<String>,
     /// The source of the member IDs, by which the coordinator orders the members.
     random: fastrand::Rng,
 }
@@ -66,6 +68,7 @@ impl Deployment {
         let mut deployment = Self {
             world: Arc::default(),
             replicas: Vec::new(),
+            common_host: None,
             random: fastrand::Rng::with_seed(1),
         };
         for number in 0..connectors {
@@ -108,8 +111,9 @@ impl Deployment {
         worker.settings.topic = link.clone();
         if is_sharing {
             worker.settings.replicas = Some(link.clone());
+            let own_host = format!("replica-{}", link.id);
             let address = AdvertisedAddress {
-                host: Some(format!("replica-{}", link.id)),
+                host: Some(self.common_host.clone().unwrap_or(own_host)),
                 port: Some(8083),
             };
             worker.settings.statuses = Some((link.clone(), address));

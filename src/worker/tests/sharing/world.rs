@@ -2,18 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use serde_json::Value;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{ConfigErrors, Connector, LoadedConnector};
 use crate::model::finding::Finding;
-use crate::model::{Cause, Problem, SlotView, SubmittedConfig};
+use crate::model::{Cause, Lsn, Problem, SlotView, SubmittedConfig};
 use crate::ops::ConnectorStatus;
 use crate::relay::RunFailure;
+use crate::relay::ack::{AckWindow, Limits};
 use crate::sink::{
     BrokerError, ConfigRecord, ConfigTail, ConfigTopic, GroupView, ReplicaGroup, StatusTopic,
 };
@@ -35,8 +37,12 @@ pub(super) enum Fault {
     DeniedGroup,
     DeniedStatusTopic,
     NoDatabase,
+    /// The replica reaches neither a broker nor the database.
+    Isolated,
     /// A relay can stand by, but fails as soon as it has the slot.
     FailsOnTakeover,
+    /// The same, with the cause of an outage.
+    DisconnectsOnTakeover,
     /// A relay that has the slot is sending a snapshot.
     Snapshot,
     /// A relay does not end when it is stopped.
@@ -52,6 +58,11 @@ pub(super) struct Slot {
     pub(super) repetitions: usize,
     freed_at: Option<Instant>,
     pub(super) longest_pause: Duration,
+    position: u64,
+    /// The last position that each replica has confirmed.
+    pub(super) confirmed: BTreeMap<u32, u64>,
+    /// The replica and the position of each offset that has been stored, in order.
+    pub(super) offsets: Vec<(u32, u64)>,
 }
 
 #[derive(Default)]
@@ -82,7 +93,7 @@ impl Link {
     }
 
     fn reach_brokers(&self) -> Result<(), BrokerError> {
-        if self.has(Fault::CutOff) || self.has(Fault::Killed) {
+        if self.has(Fault::CutOff) || self.has(Fault::Isolated) || self.has(Fault::Killed) {
             return Err(BrokerError::unavailable("no broker responded"));
         }
         Ok(())
@@ -113,10 +124,24 @@ impl Link {
         }
     }
 
+    fn confirm(&self, name: &str, status: &ConnectorStatus) {
+        let mut world = self.world.lock();
+        let slot = world.slots.get_mut(name).unwrap();
+        slot.position += 1;
+        slot.confirmed.insert(self.id, slot.position);
+
+        let mut window = AckWindow::new(Limits {
+            events: 1,
+            bytes: 1,
+        });
+        window.idle_position(Lsn::new(slot.position));
+        status.record_progress(SystemTime::UNIX_EPOCH, false, window.confirmed());
+    }
+
     /// Does what a relay does next, and returns the time until the step after that.
     fn step(&self, name: &str, status: &ConnectorStatus) -> Duration {
         let problem = |cause| Problem::new(cause, "simulated");
-        if self.has(Fault::NoDatabase) {
+        if self.has(Fault::NoDatabase) || self.has(Fault::Isolated) {
             self.release(name, true);
             status.report_waiting(problem(Cause::DatabaseUnavailable));
         } else if !self.acquire(name) {
@@ -125,11 +150,16 @@ impl Link {
             self.release(name, true);
             status.report_failed(problem(Cause::AuthenticationFailed));
             return RETRY_INTERVAL;
+        } else if self.has(Fault::DisconnectsOnTakeover) {
+            self.release(name, true);
+            status.report_waiting(problem(Cause::DatabaseUnavailable));
+            return RETRY_INTERVAL;
         } else {
             let outage = self.has(Fault::CutOff).then_some(Cause::BrokerUnavailable);
             status.set_snapshot_running(self.has(Fault::Snapshot));
             status.report_streaming(outage.map(problem));
             status.record_delivered(&format!("{name}.{}", self.id), 1);
+            self.confirm(name, status);
         }
         STEP
     }
@@ -252,8 +282,17 @@ impl ConfigTopic for Link {
         Ok(self.world.lock().configs.append(records))
     }
 
-    async fn store_offsets(&self, _: &str, _: Vec<ConfigRecord>) -> Result<(), BrokerError> {
-        self.reach_brokers()
+    async fn store_offsets(&self, _: &str, records: Vec<ConfigRecord>) -> Result<(), BrokerError> {
+        self.reach_brokers()?;
+        let mut world = self.world.lock();
+        for record in records {
+            let (name, _): (String, Value) = serde_json::from_str(&record.key).unwrap();
+            let offset: Value = serde_json::from_slice(&record.value.unwrap()).unwrap();
+            let slot = world.slots.get_mut(&name).unwrap();
+            slot.offsets
+                .push((self.id, offset["lsn"].as_u64().unwrap()));
+        }
+        Ok(())
     }
 
     async fn check_retention(&self) -> Result<Option<Finding>, BrokerError> {
