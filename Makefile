@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all stress drill sim unit it test-full-size test-sqlserver test-eventhubs test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills mysql-kills gaps fuzz coverage mutants docs lint deny bench micro image image-test install-test release
+.PHONY: help build demo test test-all stress drill sim unit it test-full-size test-sqlserver test-eventhubs test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills mysql-kills gaps fuzz coverage mutants docs lint deny bench bench-age micro image image-test install-test release
 
 help: ## lists these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -134,6 +134,9 @@ bench: ## benchmarks throughput, CPU, memory, latency and crash recovery against
 	dev/install converter registry network mysql connect-mysql rabbitmq debezium-server $(or $(OUTBOXD_TEST_PG_VERSION),17)
 	cargo bench --bench compare --no-run
 	dev/with-network dev/with-services cargo bench --bench compare -- $(BENCH)
+
+bench-age: ## measures the start, rollout and reconnection of a worker whose system is DAYS="0 1 10" old; MINUTES=120 prints a long run's trends instead; see dev/bench-age --help
+	@DAYS="$(DAYS)" EVENTS="$(EVENTS)" MINUTES="$(MINUTES)" BINARY="$(BINARY)" dev/bench-age
 
 micro: ## measures the time and allocations per event in each processing step
 	dev/install build

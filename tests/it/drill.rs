@@ -1,5 +1,6 @@
 //! `make drill`: a month's ordinary incidents on a highly available deployment; see `drill/README.md`.
 
+mod age;
 mod application;
 mod brokers;
 mod database;

@@ -13,6 +13,7 @@ mod sqlserver_mock;
 #[path = "../support/mod.rs"]
 mod support;
 
+mod age;
 mod avro;
 mod commands;
 mod compatibility;

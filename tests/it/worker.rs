@@ -3,7 +3,9 @@
 mod client;
 mod connections;
 mod guards;
+mod old_offsets;
 mod own_offsets;
+mod reads;
 mod recorded;
 mod replicas;
 mod sharing;

@@ -113,6 +113,13 @@ impl Allowance {
     }
 }
 
+/// Returns a process's peak resident memory (`VmHWM`), or `None` once it has exited.
+pub fn peak_kib(pid: u32) -> Option<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let line = status.lines().find(|line| line.starts_with("VmHWM:"))?;
+    line.split_whitespace().nth(1)?.parse().ok()
+}
+
 /// Runs a command, which must succeed, and returns the highest `VmHWM` in KiB that was sampled.
 pub async fn peak_of_command(setup: &Setup, command: &str, arguments: &[&str]) -> u64 {
     let process = setup.spawn_command(command, arguments);

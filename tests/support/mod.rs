@@ -3,6 +3,7 @@
 // Each test binary and benchmark uses only part of this module.
 #![allow(dead_code, reason = "shared by several test binaries")]
 
+pub mod ageing;
 pub mod backlog;
 pub mod chaos;
 pub mod cluster;

@@ -13,6 +13,9 @@ use tokio::task::JoinSet;
 use super::eventually;
 use super::services::DedicatedKafka;
 
+/// A part of each position's key.
+const KEY_FIELD: &str = r#""server":"#;
+
 /// A kind of request of a transactional producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Request {
@@ -57,6 +60,15 @@ struct State {
     broker: String,
     position_topic: String,
     faults: Mutex<Faults>,
+    fetched: Mutex<FetchedBytes>,
+}
+
+/// The total size of the Fetch responses.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct FetchedBytes {
+    pub all: u64,
+    /// Those that begin with the records of an offsets topic.
+    pub positions: u64,
 }
 
 #[derive(Default)]
@@ -82,6 +94,7 @@ impl RequestProxy {
             broker: kafka.second_address(),
             position_topic,
             faults: Mutex::default(),
+            fetched: Mutex::default(),
         });
         let (mut listener, shared) = (JoinSet::new(), Arc::clone(&state));
         listener.spawn(async move {
@@ -132,6 +145,10 @@ impl RequestProxy {
     pub fn has_kept_request(&self) -> bool {
         !self.state.faults().kept.is_empty()
     }
+
+    pub fn fetched_bytes(&self) -> FetchedBytes {
+        *self.state.fetched.lock().expect("lock the counts")
+    }
 }
 
 impl State {
@@ -162,8 +179,11 @@ impl State {
                 return Ok(());
             }
             let mut response = exchange(&mut broker, &frame).await?;
-            if api_key(&frame) == 1 && self.faults().ends_early {
-                lower_stable_offsets(&mut response);
+            if api_key(&frame) == 1 {
+                self.count_fetch(&response);
+                if self.faults().ends_early {
+                    lower_stable_offsets(&mut response);
+                }
             }
             let due = request.map(|request| self.faults().take_due(request));
             for late in due.into_iter().flatten() {
@@ -174,6 +194,18 @@ impl State {
                 return Ok(());
             }
             client.write_all(&response).await?;
+        }
+    }
+
+    /// Recognises an offsets topic by its keys, because a Fetch has only the topic's ID.
+    fn count_fetch(&self, response: &[u8]) {
+        let start = &response[..response.len().min(16 * 1024)];
+        let has_positions = contains(start, KEY_FIELD);
+
+        let mut fetched = self.fetched.lock().expect("lock the counts");
+        fetched.all += response.len() as u64;
+        if has_positions {
+            fetched.positions += response.len() as u64;
         }
     }
 
@@ -193,10 +225,9 @@ impl State {
 
 impl Faults {
     fn classify_position(&mut self, frame: &[u8]) -> Request {
-        const KEY_FIELD: &[u8] = br#""server":"#;
         let start = frame
             .windows(KEY_FIELD.len())
-            .rposition(|bytes| bytes == KEY_FIELD);
+            .rposition(|bytes| bytes == KEY_FIELD.as_bytes());
         let position = &frame[start.unwrap_or_default()..];
         if std::mem::replace(&mut self.last_position, position.to_vec()) == position {
             Request::RepeatedPosition

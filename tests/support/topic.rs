@@ -341,7 +341,7 @@ pub async fn set_configs(kafka: &str, topic: &str, settings: &[(&str, &str)]) {
     }
 }
 
-async fn create_topic(kafka: &str, topic: NewTopic<'_>) {
+pub(super) async fn create_topic(kafka: &str, topic: NewTopic<'_>) {
     let results = admin(kafka)
         .create_topics(&[topic], &AdminOptions::new())
         .await

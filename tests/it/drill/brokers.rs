@@ -40,6 +40,8 @@ impl Brokers {
         brokers.allow(WORKER, &["Read", "Write", "Create"], &topics.join(" "));
         let topics = format!("--topic {NAME}. --resource-pattern-type prefixed");
         brokers.allow(CONNECTOR, &["Write", "Create"], &topics);
+        // The manual adds these for cleanup.
+        brokers.allow(CONNECTOR, &["Read", "DescribeConfigs"], &topics);
         brokers
     }
 

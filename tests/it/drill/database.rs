@@ -56,7 +56,7 @@ impl Database {
             "CREATE TABLE business (id bigint PRIMARY KEY);
              CREATE TABLE history AS SELECT generate_series(1, 600000) AS id;
              CREATE PUBLICATION {NAME} FOR TABLE {outboxes};
-             GRANT SELECT ON {outboxes} TO {RELAY_ROLE}"
+             GRANT SELECT, DELETE ON {outboxes} TO {RELAY_ROLE}"
         );
         database.migrate(&schema).await;
 
@@ -174,7 +174,8 @@ impl Database {
         self.wait_until_redundant().await;
     }
 
-    async fn wait_for_session(&self) -> Client {
+    /// Returns a session of the application.
+    pub async fn wait_for_session(&self) -> Client {
         let connect = async || connect_as_application(self.port).await.ok();
         eventually("HAProxy reaches the primary", connect).await
     }

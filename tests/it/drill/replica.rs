@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::database::NAME;
 use crate::support::services::{dev_script_path, scratch_dir, send_signal};
 use crate::support::worker::{RestApi, program};
-use crate::support::{eventually, free_port, http};
+use crate::support::{eventually, free_port, http, memory};
 
 /// How often the supervisor looks for an exit.
 const RESTART_INTERVAL: Duration = Duration::from_secs(2);
@@ -73,9 +73,16 @@ struct Process {
     is_exit_requested: bool,
     /// The exits that nobody has asked for, and the shutdowns that failed.
     crashes: BTreeSet<String>,
+    /// The highest peak of this process and its predecessors, as of the last sample.
+    peak_kib: u64,
 }
 
 impl Process {
+    fn sample_memory(&mut self) {
+        let peak = memory::peak_kib(self.child.id());
+        self.peak_kib = self.peak_kib.max(peak.unwrap_or_default());
+    }
+
     fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().expect("check the process")
     }
@@ -107,6 +114,7 @@ impl Replica {
             child: command.spawn().expect("start the replica"),
             is_exit_requested: false,
             crashes: BTreeSet::new(),
+            peak_kib: 0,
         }));
         self.process = Some(Arc::clone(&process));
 
@@ -124,6 +132,7 @@ impl Replica {
 
     /// Sends a signal, and waits until the supervisor's new process serves requests.
     pub async fn restart(&self, signal: &str) {
+        self.process().sample_memory();
         self.process().is_exit_requested = true;
         send_signal(&self.process().child.id().to_string(), signal);
 
@@ -174,6 +183,10 @@ impl Replica {
         std::mem::take(&mut self.process().crashes)
     }
 
+    pub fn peak_memory_mib(&self) -> u64 {
+        self.process().peak_kib / 1024
+    }
+
     fn process(&self) -> MutexGuard<'_, Process> {
         let process = self.process.as_ref();
         process.expect("the replica was started").lock()
@@ -203,6 +216,7 @@ async fn supervise(process: Weak<Mutex<Process>>, mut command: Command) {
         };
 
         let mut process = process.lock();
+        process.sample_memory();
         if let Some(status) = process.exit_status() {
             // After SIGTERM, Java exits with code 143.
             let is_orderly =

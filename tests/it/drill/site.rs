@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
+use super::age;
 use super::application::Application;
 use super::brokers::Brokers;
 use super::database::Database;
@@ -30,7 +31,7 @@ pub struct Site {
     pub workers: Workers,
     pub brokers: Brokers,
     pub database: Database,
-    product: Product,
+    pub product: Product,
     step_start: SystemTime,
     /// The first event that no step has judged.
     first_id: usize,
@@ -45,6 +46,7 @@ impl Site {
         let brokers = tokio::task::spawn_blocking(|| Brokers::start(FIRST_PASSWORD));
         let database = Database::start(FIRST_PASSWORD).await;
         let brokers = brokers.await.expect("start the brokers");
+        age::write_old_events(&database, &brokers).await;
 
         let workers = Workers::new(product, &brokers.secured_addresses(), database.port, logs);
         workers.write_password(DATABASE_SECRET, FIRST_PASSWORD);
@@ -139,9 +141,12 @@ impl Site {
             Some(monitoring) => report::list(monitoring.describe_active().await),
             None => "unknown, because only outboxd has rules".to_owned(),
         };
+        let replicas = self.workers.replicas.iter();
+        let peaks = replicas.map(|replica| format!("{} MiB", replica.peak_memory_mib()));
         format!(
-            "Events still missing: {}\nAlerts still active: {alerts}",
-            self.missing_events().len()
+            "Events still missing: {}\nAlerts still active: {alerts}\nPeak memory of each replica: {}",
+            self.missing_events().len(),
+            report::list(peaks)
         )
     }
 

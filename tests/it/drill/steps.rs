@@ -3,9 +3,9 @@
 use uuid::Uuid;
 
 use super::database::{NAME, OUTBOXES, RELAY_ROLE};
-use super::lost_slot;
 use super::site::Site;
 use super::workers::{DATABASE_SECRET, KAFKA_SECRET, topic_of};
+use super::{age, lost_slot};
 
 /// The aggregate types. The topic of the first gets more partitions, that of the second is
 /// recreated, and the connector must create that of the third.
@@ -19,6 +19,7 @@ const EARLIER_EVENTS: usize = 20;
 #[derive(Clone, Copy)]
 pub enum Step {
     FirstStart,
+    OldStart,
     Rollout,
     Kill,
     Update,
@@ -61,14 +62,15 @@ const STEPS: [(&str, &str, Step); 18] = [
 ];
 
 impl Step {
-    /// Returns the first start, and then the steps and groups in a list with spaces or commas.
+    /// Returns the two starts, and then the steps and groups in a list with spaces or commas.
     pub fn select(list: &str) -> Vec<(&'static str, Self)> {
         const FIRST_START: &str = "first-start";
+        const OLD_START: &str = "old-start";
 
-        let mut selected = vec![(FIRST_START, Self::FirstStart)];
+        let mut selected = vec![(FIRST_START, Self::FirstStart), (OLD_START, Self::OldStart)];
         for word in list
             .split([' ', ','])
-            .filter(|word| !["", FIRST_START].contains(word))
+            .filter(|word| !["", FIRST_START, OLD_START].contains(word))
         {
             let mut steps = STEPS.to_vec();
             steps.retain(|&(group, name, _)| word == group || word == name);
@@ -86,6 +88,7 @@ impl Step {
     pub async fn perform(self, site: &mut Site) {
         match self {
             Self::FirstStart => start_replicas(site).await,
+            Self::OldStart => age::restart_days_later(site).await,
             Self::Rollout => site.workers.roll().await,
             Self::Kill => site.workers.wait_for_active().await.restart("KILL").await,
             Self::Update => update_connector(site).await,

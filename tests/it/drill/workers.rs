@@ -9,6 +9,7 @@ use super::brokers::{BROKER_COUNT, CONNECTOR, PARTITIONS, WORKER};
 use super::database::{NAME, OUTBOXES, RELAY_ROLE};
 use super::replica::{Product, Replica};
 use crate::guarantee::deployment::STRING_CONVERTER;
+use crate::support::ageing::CLEANUP_AFTER;
 use crate::support::secured_kafka::{SCRAM_MODULE, certificates};
 use crate::support::services::scratch_dir;
 use crate::support::{WAIT_TIMEOUT, eventually};
@@ -165,6 +166,7 @@ fn connector_settings(port: u16, secrets: &Path) -> Value {
         "publication.autocreate.mode": "disabled",
         "table.include.list": OUTBOXES.map(|(table, _)| format!("public.{table}")).join(","),
         "tombstones.on.delete": "false",
+        "outboxd.cleanup.after": CLEANUP_AFTER,
         "topic.prefix": NAME,
         "topic.creation.default.partitions": PARTITIONS.to_string(),
         "topic.creation.default.replication.factor": BROKER_COUNT.to_string(),

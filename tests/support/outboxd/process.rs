@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::exit_watch::WatchedChild;
 use super::warnings_and_errors;
 use crate::support::services::send_signal;
-use crate::support::{eventually, http};
+use crate::support::{eventually, http, memory};
 
 /// A running outboxd process, which is killed when dropped. If it exits with an error, every wait of
 /// the test fails at once, unless the test expects that.
@@ -217,9 +217,7 @@ impl Outboxd {
 
     /// Like [`Self::peak_memory_kib`], but returns `None` once the process has exited.
     pub fn try_peak_memory_kib(&self) -> Option<u64> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).ok()?;
-        let line = status.lines().find(|line| line.starts_with("VmHWM:"))?;
-        line.split_whitespace().nth(1)?.parse().ok()
+        memory::peak_kib(self.pid())
     }
 }
 
