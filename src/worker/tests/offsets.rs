@@ -57,6 +57,17 @@ async fn offset_is_written_once_the_connector_has_paused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn offset_is_written_once_the_connector_has_failed() {
+    let replica = start_with(&["a"]).await;
+    replica.confirm("a").await;
+    replica.confirm("a").await;
+    replica.fail("a");
+    sleep(MOMENT).await;
+    assert_eq!(replica.count_offsets(), 2);
+    replica.finish().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn offset_is_written_before_a_stop_or_a_deletion_is_answered() {
     let stop = ConnectorChange::SetTarget(TargetState::Stopped);
     for change in [stop, ConnectorChange::Delete] {

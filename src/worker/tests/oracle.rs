@@ -74,7 +74,10 @@ pub(super) struct Oracle {
     last_position: u64,
     /// The position that each offset should have, and the keys for which it is not stored yet.
     offsets: BTreeMap<String, u64>,
-    pub(super) unstored_offsets: BTreeSet<String>,
+    unstored_offsets: BTreeSet<String>,
+    /// The connectors that have failed or been held. Another reader may have taken over, so an offset
+    /// that has had to wait is given up.
+    pub(super) interrupted_connectors: BTreeSet<String>,
     /// The number of offsets that have been stored.
     pub(super) offset_writes: usize,
 }
@@ -288,6 +291,10 @@ impl Oracle {
         for run in self.runs.values_mut() {
             run.was_paused = run.status.desired_state().paused;
         }
+        let held = expected
+            .into_keys()
+            .filter(|it| !self.runs.contains_key(it));
+        self.interrupted_connectors.extend(held);
         self.forget_deleted_offsets();
         self.check_memory()
     }
@@ -319,12 +326,17 @@ impl Oracle {
 
     /// Forbids any further write of a deleted connector's offset, which could follow a teardown.
     pub(super) fn forget_deleted_offsets(&mut self) {
-        let exists = |key: &String| {
-            let (name, _): (String, Value) = serde_json::from_str(key).unwrap();
-            self.view.configs.contains_key(&name)
-        };
+        let exists = |key: &String| self.view.configs.contains_key(&name_in_offset(key));
         self.offsets.retain(|key, _| exists(key));
         self.unstored_offsets.retain(exists);
+    }
+
+    pub(super) fn check_all_offsets_stored(&self) -> Result<()> {
+        for key in &self.unstored_offsets {
+            let may_be_outdated = self.interrupted_connectors.contains(&name_in_offset(key));
+            ensure!(may_be_outdated, "the offset of {key} is not stored");
+        }
+        Ok(())
     }
 
     /// Requires that each offset is the last position that its connector has confirmed.
@@ -350,6 +362,10 @@ impl Oracle {
         }
         Ok(())
     }
+}
+
+fn name_in_offset(key: &str) -> String {
+    serde_json::from_str::<(String, Value)>(key).unwrap().0
 }
 
 fn connector_name(records: &[ConfigRecord]) -> &str {

@@ -75,6 +75,7 @@ impl Replica {
             run.status
                 .report_failed(Problem::new(Cause::Other, "failed"));
             run.failed_at.get_or_insert(oracle.view.end);
+            oracle.interrupted_connectors.insert(name.to_owned());
         }
     }
 
@@ -89,7 +90,9 @@ impl Replica {
             exit???;
             ensure!(oracle.runs.is_empty(), "a connector outlives the worker");
             oracle.forget_deleted_offsets();
-            ensure!(oracle.unstored_offsets.is_empty() || !is_writable || !oracle.may_start);
+            if is_writable && oracle.may_start {
+                oracle.check_all_offsets_stored()?;
+            }
             Ok(())
         });
     }

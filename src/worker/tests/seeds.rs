@@ -257,8 +257,7 @@ impl Scenario {
                 ensure!(oracle.may_start && NAMES.iter().all(is_current));
                 ensure!(oracle.runs.keys().eq(complete.expected_runs().keys()));
                 ensure!(!NAMES.iter().any(|name| oracle.has_request(name)));
-                ensure!(oracle.unstored_offsets.is_empty());
-                Ok(())
+                oracle.check_all_offsets_stored()
             });
             replica.stop().await;
         }
