@@ -13,6 +13,7 @@ mod connector_status;
 mod control;
 mod counters;
 mod delay;
+mod freshness;
 mod gap_watch;
 mod health;
 mod http;
@@ -65,6 +66,7 @@ pub(crate) use traces::{
 };
 
 pub(crate) use blockers::BlockerView;
+pub(crate) use freshness::Freshness;
 pub(crate) use progress::AttemptStage;
 pub(crate) use reports::{ConnectorReport, Involvement, ReportedState};
 pub(crate) use skips::{SKIP_TIMEOUT, SkipOrder, SkipRefusal};

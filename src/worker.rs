@@ -5,8 +5,7 @@
 //! - `plan` decides which connectors run, `fleet` applies that, and `member` runs one.
 //! - `sharing` leaves connectors to the replicas that `preference` selects.
 //! - `reporter` tells the other replicas about the connectors, in the format of `status_records`.
-//! - `requests` turns the REST API's requests into records, and `freshness` has them wait for the
-//!   other replicas' records.
+//! - `requests` turns the REST API's requests into records.
 //! - `idle_slots` watches the slots of deleted connectors.
 //! - `offsets` lets Kafka Connect take the connectors back.
 //! - `host` has all I/O apart from the config topic, so that tests can replace it.
@@ -16,7 +15,6 @@
 //! which stands by.
 
 mod fleet;
-mod freshness;
 mod host;
 mod idle_slots;
 mod member;
@@ -45,10 +43,9 @@ pub(crate) use store::ConfigStore;
 
 use crate::config::{Connector, WorkerConfig};
 use crate::model::{Problem, scale_interval};
-use crate::ops::{Monitor, Registrar, WorkerStatus};
+use crate::ops::{Freshness, Monitor, Registrar, WorkerStatus};
 use crate::relay::RunFailure;
 use fleet::Fleet;
-use freshness::Freshness;
 use host::{ThreadHost, WorkerHost};
 use member::Launcher;
 use retention::RetentionWatch;
@@ -114,7 +111,9 @@ impl Worker {
         shutdown: CancellationToken,
     ) -> Self {
         let (exit_sender, exits) = mpsc::channel(1);
+        let freshness = Arc::<Freshness>::default();
         let launcher = Launcher {
+            freshness: Arc::clone(&freshness),
             config: Arc::clone(&config),
             host: Arc::clone(&host),
             monitor: monitor.clone(),
@@ -122,7 +121,6 @@ impl Worker {
             exits: exit_sender,
             shutdown: shutdown.clone(),
         };
-        let freshness = Arc::<Freshness>::default();
         let state = State {
             store: ConfigStore::new(Arc::clone(&config.settings.topic)),
             freshness: Arc::clone(&freshness),

@@ -173,6 +173,14 @@ impl ConnectorStatus {
         let _ = self.shared.registration.set(registration);
     }
 
+    /// Waits until a worker has applied the latest changes, before a standby takes over. The other
+    /// replica may have released the source because the connector has been paused or deleted.
+    pub(crate) async fn wait_for_latest_changes(&self) {
+        if let Some(Registration::Stored { freshness, .. }) = self.registration() {
+            freshness.wait_for_read().await;
+        }
+    }
+
     pub(super) fn registration(&self) -> Option<&Registration> {
         self.shared.registration.get()
     }

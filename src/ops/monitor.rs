@@ -430,6 +430,7 @@ mod tests {
             version: 0,
             state: None,
             is_left: false,
+            freshness: Arc::default(),
             last_confirmed: None,
         });
         connector.set_paused();

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 
+use super::Freshness;
 use crate::model::{Lsn, SubmittedConfig, TargetState};
 
 #[async_trait]
@@ -85,6 +87,8 @@ pub(crate) enum Registration {
         state: Option<IdleState>,
         /// Whether this replica leaves the connector to another.
         is_left: bool,
+        /// The reads through which this replica learns of changes to the connector.
+        freshness: Arc<Freshness>,
         /// The position that the same configuration confirmed before it was stopped or restarted.
         last_confirmed: Option<Lsn>,
     },

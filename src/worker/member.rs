@@ -15,7 +15,8 @@ use crate::config::{ConfigErrors, Connector, WorkerConfig, mask_secrets, reduce_
 use crate::driver;
 use crate::model::{Cause, Lsn, Problem, SubmittedConfig, TargetState};
 use crate::ops::{
-    ConnectorInfo, ConnectorStatus, IdleState, Involvement, Monitor, Registration, Standing,
+    ConnectorInfo, ConnectorStatus, Freshness, IdleState, Involvement, Monitor, Registration,
+    Standing,
 };
 use crate::relay::RunFailure;
 
@@ -23,6 +24,7 @@ use crate::relay::RunFailure;
 pub(crate) type StatusFactory = Box<dyn Fn(&Connector) -> ConnectorStatus + Send + Sync>;
 
 pub(super) struct Launcher {
+    pub(super) freshness: Arc<Freshness>,
     pub(super) config: Arc<WorkerConfig>,
     pub(super) host: Arc<dyn WorkerHost>,
     pub(super) monitor: Monitor,
@@ -277,6 +279,7 @@ impl Launcher {
                 config: mask_secrets(&member.submitted),
                 state: describe(mode, &status),
                 is_left,
+                freshness: Arc::clone(&self.freshness),
                 last_confirmed: previous.and_then(|task| task.status.confirmed()),
             },
         });

@@ -127,6 +127,7 @@ impl WalPreflight<'_, '_> {
                     status,
                 )
                 .await?;
+                status.wait_for_latest_changes().await;
                 has_waited_for_slot = true;
                 is_takeover = holder.is_relay();
             } else {

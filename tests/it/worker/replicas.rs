@@ -4,17 +4,19 @@ use serde_json::Value;
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
+use crate::support::outboxd::TIMER_SPEEDUP_VAR;
 use crate::support::services::Services;
 use crate::support::topic;
 use crate::support::worker::{Worker, WorkerSetup, example_connector};
 
+async fn connector_state(worker: &Worker) -> Value {
+    let request = worker.api.request("GET", "/health/ready", &Value::Null);
+    request.await.1["connectors"][0]["state"].clone()
+}
+
 async fn wait_for_health(worker: &Worker, state: &str) {
     eventually(&format!("the connector is {state}"), async || {
-        let (_, health) = worker
-            .api
-            .request("GET", "/health/ready", &Value::Null)
-            .await;
-        (health["connectors"][0]["state"] == state).then_some(())
+        (connector_state(worker).await == state).then_some(())
     })
     .await;
 }
@@ -48,6 +50,43 @@ async fn second_replica_follows_stands_by_and_takes_over() {
     first.process.kill();
     database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn standby_does_not_take_over_a_paused_connector() {
+    const DELIVERED: &str = "outboxd_events_delivered_total";
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut setup = WorkerSetup::new(&database);
+    setup.set(TIMER_SPEEDUP_VAR, "1");
+    let replicas = [setup.start().await, setup.start().await];
+    let config = example_connector(&database);
+    assert_eq!(replicas[0].api.register("test", &config).await.0, 201);
+    let is_streaming = async |replica: &Worker| connector_state(replica).await == "streaming";
+
+    for _ in 0..3 {
+        let active = eventually("a replica streams", async || {
+            let is_first = is_streaming(&replicas[0]).await;
+            (is_first || is_streaming(&replicas[1]).await).then_some(usize::from(!is_first))
+        })
+        .await;
+        let (active, standby) = (&replicas[active], &replicas[1 - active]);
+        wait_for_health(standby, "standby").await;
+        let delivered = series(standby, DELIVERED).await;
+
+        // The standby has then only just read the config topic.
+        standby.api.get("/connectors").await;
+        let api = &active.api;
+        api.expect("PUT", "/connectors/test/pause", &Value::Null)
+            .await;
+        wait_for_health(active, "paused").await;
+        database.insert_event("CLM-1", "{}").await;
+        wait_for_health(standby, "paused").await;
+        assert_eq!(series(standby, DELIVERED).await, delivered);
+
+        api.expect("PUT", "/connectors/test/resume", &Value::Null)
+            .await;
+        database.wait_until_confirmed().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -340,6 +340,7 @@ impl<'c> ChangeRelay<'c> {
         loop {
             sleep(CLAIM_INTERVAL).await;
             if try_claim().await? {
+                status.wait_for_latest_changes().await;
                 status.set_starting();
                 return Ok(());
             }

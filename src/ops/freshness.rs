@@ -1,8 +1,8 @@
-//! Lets a request wait until the worker has read its config topic, so that a client sees what it has
-//! written through another replica.
+//! Lets a request or a standby wait until the worker has read its config topic, so that it sees what has
+//! been written through another replica.
 //!
-//! A request never reads the topic itself. It wakes the worker's loop, and shares the next read with
-//! all others that are waiting.
+//! Neither reads the topic itself. It wakes the worker's loop, and shares the next read with all others
+//! that are waiting.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 const MAX_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
-pub(super) struct Freshness {
+pub(crate) struct Freshness {
     reads: watch::Sender<ConfigReads>,
     demand: Notify,
 }
@@ -29,7 +29,7 @@ struct ConfigReads {
 
 impl Freshness {
     /// Waits for the end of a read that begins after this call, unless reads are failing or overdue.
-    pub(super) async fn wait_for_read(&self) {
+    pub(crate) async fn wait_for_read(&self) {
         let now = Instant::now();
         let mut next_read = 0;
         let mut deadline = now;
@@ -48,16 +48,16 @@ impl Freshness {
     }
 
     /// Waits until a request needs a read.
-    pub(super) async fn wait_for_demand(&self) {
+    pub(crate) async fn wait_for_demand(&self) {
         self.demand.notified().await;
     }
 
-    pub(super) fn begin_read(&self) {
+    pub(crate) fn begin_read(&self) {
         self.reads.send_modify(|reads| reads.begun += 1);
     }
 
     /// Records that the read has failed, or that its records have been applied.
-    pub(super) fn end_read(&self, has_succeeded: bool) {
+    pub(crate) fn end_read(&self, has_succeeded: bool) {
         self.reads.send_modify(|reads| {
             reads.ended = reads.begun;
             reads.deadline = (!has_succeeded).then(Instant::now);
