@@ -25,6 +25,7 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
+use tracing::Instrument;
 
 pub(crate) use check::check_cleanup;
 use deletion::{Batcher, Deleter};
@@ -70,7 +71,7 @@ pub(super) fn start(
             status: status.clone(),
             gaps: gaps.clone(),
         };
-        tasks.spawn(task.run());
+        tasks.spawn(task.run().in_current_span());
     }
     tasks
 }

@@ -250,7 +250,7 @@ impl SourceError {
             }
             "3D000" => Some("check database.dbname"),
             "42501" => Some(
-                "the role needs LOGIN, REPLICATION and SELECT on the outbox table; `outboxd check` lists the missing privileges",
+                "the role needs LOGIN, REPLICATION and SELECT on the outbox table, and DELETE for cleanup; `outboxd check` lists the missing privileges",
             ),
             "53300" => Some("raise max_connections or max_wal_senders, or close unused sessions"),
             "55006" => Some(
