@@ -91,6 +91,12 @@ pub(super) fn enable_transactions(config: &mut ClientConfig, options: &Transacti
     if socket_timeout.is_some_and(|millis| millis > timeout) {
         config.set("socket.timeout.ms", timeout.to_string());
     }
+
+    // A new bootstrap discards the statistics that reveal a tier without transactions. It would find
+    // no other broker, because a namespace has one address.
+    if options.is_event_hubs {
+        config.set("metadata.recovery.strategy", "none");
+    }
 }
 
 /// Builds the complete producer configuration.

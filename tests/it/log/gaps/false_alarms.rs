@@ -12,8 +12,8 @@ use crate::support::missing_events::{
     delivered_keys, reports_gap, reports_loss, wait_for_open_gap, wait_until_gaps_close,
 };
 use crate::support::outboxd::Outboxd;
-use crate::support::proxy::{Fault, Framing, Proxy};
-use crate::support::services::{Services, skip_before_postgres};
+use crate::support::proxy::Fault;
+use crate::support::services::{DedicatedKafka, Services, skip_before_postgres};
 
 /// Returns a paused process that has yet to audit a gap whose events have been sent.
 async fn pause_with_repaired_gap(fixture: &Fixture) -> Outboxd {
@@ -124,8 +124,9 @@ async fn audit_waits_for_unavailable_brokers() {
     if skip_before_postgres(15) {
         return;
     }
-    let mut fixture = Fixture::new().await;
-    let proxy = Proxy::with_target(fixture.kafka(), Framing::Kafka).await;
+    let (kafka, proxy) = DedicatedKafka::borrow_behind_proxy().await;
+    let services = Services::shared().with_kafka(&kafka);
+    let mut fixture = Fixture::create(services, OUTBOX_DDL, Role::Owner).await;
     fixture.setup.use_kafka_proxy(&proxy);
     let outboxd = pause_with_repaired_gap(&fixture).await;
 
