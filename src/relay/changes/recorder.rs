@@ -88,8 +88,9 @@ impl<'r, 'c> Recorder<'r, 'c> {
         }
 
         let has_open_gap = ledger.gaps().reported().any(|gap| !gap.is_quiet());
-        let is_reload_due = now >= self.next_reload
-            && (has_open_gap || now >= self.next_reload + IDLE_RELOAD_INTERVAL);
+        let is_index_old = session.position_store().is_none()
+            && now >= self.next_reload + scale_interval(IDLE_RELOAD_INTERVAL);
+        let is_reload_due = is_index_old || has_open_gap && now >= self.next_reload;
         if is_reload_due && self.reload.is_none() && !has_unstored_gaps {
             self.reload = Some((self.writer.ledger_store.start_load(session).await?, now));
         }
