@@ -39,7 +39,7 @@ pub struct BrokerStatistics {
     pub unanswered_requests: i64,
     /// Request counts: failed to send, retried, and timed out.
     pub failed_requests: [u64; 3],
-    /// Connection counts: opened and closed. They restart when the client has lost all brokers.
+    /// Connection counts: opened and closed.
     pub connections: [i64; 2],
     /// Round-trip time in microseconds: the average and the 99th percentile.
     pub round_trip_micros: Option<[i64; 2]>,

@@ -616,7 +616,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     client("reconnect.backoff.jitter.ms", "0", Honoured, "No longer used by librdkafka."),
     client("connections.max.idle.ms", "0", Honoured, "Time after which idle connections are closed; 0 or -1 keeps them open. The Java client's default is 540000."),
     client("metadata.max.age.ms", "900000", Honoured, "Maximum age of cached metadata. The Java client's default is 300000."),
-    client("metadata.recovery.strategy", "rebootstrap", Honoured, "Recovery strategy when none of the known brokers is available."),
+    client("metadata.recovery.strategy", "none", Honoured, "Recovery strategy when none of the known brokers is available. With none, outboxd replaces the client once a new one works. The Java client's default is rebootstrap, with which librdkafka retries without a growing backoff."),
     client("metadata.recovery.rebootstrap.trigger.ms", "300000", Honoured, "Time without metadata after which the client reconnects to bootstrap.servers."),
     client("topic.metadata.refresh.interval.ms", "300000", Honoured, "Interval between topic metadata refreshes."),
     client("topic.metadata.refresh.fast.interval.ms", "100", Honoured, "Interval between topic metadata refreshes while a partition has no leader."),

@@ -88,8 +88,6 @@ pub(super) async fn learn_advertised(options: &KafkaOptions) -> Vec<String> {
 
     let mut settings = KafkaClientSettings::load(options);
     settings.config.set("statistics.interval.ms", "100");
-    // A new bootstrap would remove an unreachable broker from the statistics.
-    settings.config.set("metadata.recovery.strategy", "none");
     let task = tokio::task::spawn_blocking(move || {
         let connection = AdminConnection::open(&settings).ok()?;
         std::thread::sleep(TIMEOUT);

@@ -20,7 +20,7 @@ pub(crate) const TRANSACTION_PROPERTIES: [&str; 5] = [
 ];
 
 /// Defaults that users can override.
-const DEFAULTS: [(&str, &str); 5] = [
+const DEFAULTS: [(&str, &str); 6] = [
     // The Java client's max.request.size, so that any record Kafka Connect accepted still fits.
     ("message.max.bytes", "1048576"),
     ("client.id", "outboxd"),
@@ -28,6 +28,9 @@ const DEFAULTS: [(&str, &str); 5] = [
     ("linger.ms", "0"),
     ("socket.nagle.disable", "true"),
     ("socket.keepalive.enable", "true"),
+    // A new bootstrap discards the known brokers, with their backoff and their statistics. A client whose
+    // brokers have all moved is replaced instead (R10).
+    ("metadata.recovery.strategy", "none"),
 ];
 
 /// The default and maximum of `statistics.interval.ms`. Only the statistics reveal throttling, so
@@ -90,12 +93,6 @@ pub(super) fn enable_transactions(config: &mut ClientConfig, options: &Transacti
     let socket_timeout = socket_timeout.and_then(|millis| millis.trim().parse::<u128>().ok());
     if socket_timeout.is_some_and(|millis| millis > timeout) {
         config.set("socket.timeout.ms", timeout.to_string());
-    }
-
-    // A new bootstrap discards the statistics that reveal a tier without transactions. It would find
-    // no other broker, because a namespace has one address.
-    if options.is_event_hubs {
-        config.set("metadata.recovery.strategy", "none");
     }
 }
 

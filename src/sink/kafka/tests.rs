@@ -499,6 +499,33 @@ async fn probe_detects_outage_and_recovery_while_idle() {
     assert_eq!(fixture.reports.connection_error(), None);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn producer_recovers_from_a_total_outage_without_its_bootstrap_server() {
+    let mut fixture = Fixture::new(|_| {});
+    let cluster = MockCluster::new(2).unwrap();
+    cluster.create_topic("t", 1, 1).unwrap();
+    cluster.partition_leader("t", 0, Some(2)).unwrap();
+    let servers = cluster.bootstrap_servers();
+    fixture.options.bootstrap_servers = servers.split_once(',').unwrap().0.to_owned();
+    fixture.reports = Arc::default();
+    let reports = Arc::clone(&fixture.reports);
+    fixture.sink = OrderedProducer::open(&fixture.options, None, reports).unwrap();
+    fixture.enqueue(0).unwrap();
+    fixture.reported(1).await;
+
+    for broker in [1, 2] {
+        cluster.broker_down(broker).unwrap();
+    }
+    let probe = fixture.sink.blocking_probe();
+    let notice_outage = move || while probe.check_reachable(Duration::from_secs(2)).is_ok() {};
+    tokio::task::spawn_blocking(notice_outage).await.unwrap();
+
+    cluster.broker_up(2).unwrap();
+    fixture.enqueue(1).unwrap();
+    fixture.reported(2).await;
+    assert!(fixture.reported.iter().all(|it| it.outcome.is_ok()));
+}
+
 /// Requesting all topics is expensive on a large cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn large_cluster_probe_requests_one_known_topic() {

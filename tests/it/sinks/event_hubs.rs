@@ -218,19 +218,23 @@ async fn namespace_limits_disconnects_and_rejections_lose_no_events() {
     database.wait_until_confirmed().await;
     outboxd.wait_for_ready_status(200).await;
 
-    // The broker closes idle connections. The client then bootstraps again, which resets its counts.
-    let connected_at = async || {
+    // The broker closes idle connections.
+    let disconnects = async || {
         let (_, report) = outboxd.get("/report").await;
         let report: serde_json::Value = serde_json::from_str(&report).expect("JSON");
-        let client = &report["connectors"][0]["client"];
-        let mut brokers = client["brokers"].as_array()?.iter();
-        let broker = brokers.find(|broker| broker["state"] == "UP")?;
-        Some(client["at"].as_i64()? - broker["state_seconds"].as_i64()?)
+        let brokers = report["connectors"][0]["client"]["brokers"]
+            .as_array()
+            .cloned();
+        let brokers = brokers.unwrap_or_default();
+        let disconnects = brokers
+            .iter()
+            .map(|broker| broker["connections"][1].as_i64());
+        disconnects.flatten().sum::<i64>()
     };
-    let before = eventually("the client is connected", &connected_at).await;
+    let before = disconnects().await;
     let warnings_before = outboxd.log().matches("Not delivering").count();
     eventually("idle connections are closed", async || {
-        connected_at().await.filter(|time| *time >= before + 3)
+        (disconnects().await >= before + 2).then_some(())
     })
     .await;
     assert_eq!(outboxd.get("/health/ready").await.0, 200);
