@@ -345,6 +345,14 @@ impl Oracle {
         }
     }
 
+    /// Records that the database has returned to a copy. That also voids a position that is stored
+    /// afterwards, for events which the former server has streamed.
+    pub(super) fn on_restore(&mut self) {
+        for event in self.events.iter_mut().filter(|it| it.is_committed) {
+            event.max_deliveries += 1;
+        }
+    }
+
     /// Judges the records that one producer holds. A single one may exceed the budget.
     pub(super) fn on_in_flight(&self, events: usize, bytes: usize) -> Verdict {
         let is_within = events <= self.promises.max_events && bytes <= self.promises.max_bytes;

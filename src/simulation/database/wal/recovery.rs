@@ -36,7 +36,7 @@ impl State {
             self.recovery_end = None;
         }
 
-        self.world.oracle().on_position_lost();
+        self.world.oracle().on_restore();
         self.record_new_server(Fault::Restore);
     }
 
