@@ -107,9 +107,13 @@ impl Member {
         }
     }
 
-    pub(super) fn is_running(&self) -> bool {
+    fn running_task(&self) -> Option<&Task> {
         let task = self.task.as_ref();
-        task.is_some_and(|task| task.mode == Mode::Run && !task.is_outdated)
+        task.filter(|task| task.mode == Mode::Run && !task.is_outdated)
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.running_task().is_some()
     }
 
     /// Returns whether the task has been told to stop, and may still have its thread.
@@ -119,21 +123,20 @@ impl Member {
     }
 
     pub(super) fn standing(&self) -> Standing {
-        let task = self.task.as_ref().filter(|_| self.is_running());
-        task.map_or(Standing::Unable, |task| task.status.standing())
+        self.running_task()
+            .map_or(Standing::Unable, |task| task.status.standing())
     }
 
     /// Returns whether the connector should be reading here, but is not.
     pub(super) fn is_interrupted(&self) -> bool {
-        let task = self.task.as_ref().filter(|_| self.is_running());
-        task.is_some_and(|Task { status, .. }| {
+        self.running_task().is_some_and(|Task { status, .. }| {
             status.involvement() == Involvement::Halted && !status.desired_state().paused
         })
     }
 
     pub(super) fn is_awaiting_database(&self) -> bool {
-        let task = self.task.as_ref().filter(|_| self.is_running());
-        task.is_some_and(|task| task.status.is_awaiting_database())
+        self.running_task()
+            .is_some_and(|task| task.status.is_awaiting_database())
     }
 
     pub(super) fn is_restart_requested(&self, restarts: Restarts) -> bool {
