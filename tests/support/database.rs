@@ -102,6 +102,13 @@ impl TestDatabase {
         .await;
     }
 
+    /// Waits until a replication connection has the slot.
+    pub async fn wait_until_slot_is_streamed(&self) {
+        let sql = "SELECT max(slot_name::text) FROM pg_replication_slots JOIN pg_stat_replication ON pid = active_pid
+                   WHERE slot_name = current_database()";
+        eventually("the slot is streamed", async || self.query_text(sql).await).await;
+    }
+
     /// Returns whether the slot's confirmed LSN has reached `lsn`.
     pub async fn is_confirmed(&self, lsn: &str) -> bool {
         let sql = format!(

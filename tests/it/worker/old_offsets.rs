@@ -8,16 +8,13 @@ use crate::support::outboxd::Setup;
 use crate::support::request_proxy::RequestProxy;
 use crate::support::role::Role;
 use crate::support::services::{DedicatedKafka, Services};
+use crate::support::topic;
 use crate::support::worker::{WorkerSetup, registrable};
-use crate::support::{eventually, topic};
 
 /// Has each connector deliver an event with this key.
 async fn deliver(databases: &[TestDatabase], key: &str) {
-    let streaming = "SELECT max(slot_name::text) FROM pg_replication_slots JOIN pg_stat_replication ON pid = active_pid
-                     WHERE slot_name = current_database()";
     for database in databases {
-        let find_slot = async || database.query_text(streaming).await;
-        eventually("the slot is streamed", find_slot).await;
+        database.wait_until_slot_is_streamed().await;
         let sql = insert_and_delete_sql("outbox", key);
         database.execute(&sql).await;
         keys_until(database, key).await;

@@ -53,13 +53,7 @@ impl Registration {
     }
 
     async fn deliver(&self, key: &str) {
-        let streaming = "SELECT max(slot_name::text) FROM pg_replication_slots JOIN pg_stat_replication ON pid = active_pid
-                         WHERE slot_name = current_database()";
-        eventually("the slot is streamed", async || {
-            self.database.query_text(streaming).await
-        })
-        .await;
-
+        self.database.wait_until_slot_is_streamed().await;
         self.write(key).await;
         keys_until(&self.database, key).await;
     }

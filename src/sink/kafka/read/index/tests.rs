@@ -2,15 +2,12 @@
 
 use std::sync::atomic::AtomicBool;
 
-use rdkafka::mocking::MockCluster;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
 use super::*;
-use crate::sink::KafkaOptions;
-use crate::sink::kafka::access::KafkaClientSettings;
 use crate::sink::kafka::admin::AdminConnection;
+use crate::sink::kafka::read::tests::{TEST_TIMEOUT, cluster_with};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const KEY: &str = r#"["claims",{"server":"a"}]"#;
 const OTHER: &str = r#"["orders",{"server":"b"}]"#;
 const OWN_OFFSET: &str = r#"{"lsn":2,"outboxd_slot":"claims"}"#;
@@ -31,28 +28,19 @@ fn update(index: &mut PartitionIndex, records: &[Record], wanted: Option<&str>) 
 
 /// The same, if the records from `end` on are written after the partition's range was queried.
 fn update_until(index: &mut PartitionIndex, records: &[Record], end: usize, wanted: Option<&str>) {
-    let cluster = MockCluster::new(1).unwrap();
-    cluster.create_topic("offsets", 1, 1).unwrap();
-    let settings = KafkaClientSettings::load(&KafkaOptions {
-        bootstrap_servers: cluster.bootstrap_servers(),
-        properties: Default::default(),
-        creation: None,
-        tokens: None,
-        placement: None,
-        renewal: None,
-    });
+    let (_cluster, settings) = cluster_with(&[("offsets", 0)]);
     let producer: BaseProducer = settings.config.create().unwrap();
     for &(key, value, timestamp) in records {
         let mut record = BaseRecord::to("offsets").key(key).timestamp(timestamp);
         record.payload = value;
         producer.send(record).unwrap();
     }
-    producer.flush(TIMEOUT).unwrap();
+    producer.flush(TEST_TIMEOUT).unwrap();
 
     let operation = Operation {
         connection: &AdminConnection::open(&settings).unwrap(),
-        timeout: TIMEOUT,
-        transaction_timeout: TIMEOUT,
+        timeout: TEST_TIMEOUT,
+        transaction_timeout: TEST_TIMEOUT,
         is_cancelled: &AtomicBool::new(false),
     };
     let partition = ("offsets".to_owned(), 0);
