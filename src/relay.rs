@@ -71,7 +71,9 @@ pub(crate) use gaps::ledger::Gap;
 pub(crate) use gaps::resolve::{
     AuditAttempt, ExpectedGap, GapForecast, GapList, StoredGaps, check_older_rows,
 };
-pub(crate) use gaps::wal::{Place as StorePlace, State as WalState, WalStore};
+pub(crate) use gaps::wal::{
+    Place as StorePlace, State as WalState, Stored as StoredState, WalStore,
+};
 pub use offsets::{DebeziumOffset, OffsetLookup};
 pub(crate) use offsets::{return_offset, worker_offset};
 pub use planned::PlannedTable;

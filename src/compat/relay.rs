@@ -12,6 +12,7 @@ use crate::config::{Connector, Polling, SqlServerSettings};
 use crate::driver;
 use crate::model::TopicName;
 use crate::ops::ConnectorStatus;
+use crate::relay::StoredState;
 use crate::relay::findings::SlotUse;
 use crate::relay::{
     Audit, EventError, EventSearch, LogHistory, MissingEvent, PeekedEvent, PeekedRecord,
@@ -123,8 +124,10 @@ pub async fn check_cleanup(
 
 /// Checks the server, role, slot, publication and tables.
 pub fn check_database(facts: &Facts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
+    let stored = read_comment(&facts.stream, config);
     convert(wal::findings::check_database(
         facts,
+        &stored,
         &config.into(),
         slot_use,
     ))
@@ -132,8 +135,10 @@ pub fn check_database(facts: &Facts, config: &Config, slot_use: SlotUse) -> Vec<
 
 /// Checks the slot, publication and tables.
 pub fn check_stream(stream: &StreamFacts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
+    let stored = read_comment(stream, config);
     convert(wal::findings::check_stream(
         stream,
+        &stored,
         &config.into(),
         slot_use,
     ))
@@ -141,7 +146,20 @@ pub fn check_stream(stream: &StreamFacts, config: &Config, slot_use: SlotUse) ->
 
 /// Checks the slot.
 pub fn check_slot(stream: &StreamFacts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
-    convert(wal::findings::check_slot(stream, &config.into(), slot_use))
+    let stored = read_comment(stream, config);
+    convert(wal::findings::check_slot(
+        stream,
+        &stored,
+        &config.into(),
+        slot_use,
+    ))
+}
+
+/// Returns the state in the publication's comment, which is the only store that the released checks know.
+fn read_comment(stream: &StreamFacts, config: &Config) -> StoredState {
+    let publication = stream.publication.as_ref();
+    let comment = publication.and_then(|publication| publication.comment.as_deref());
+    StoredState::parse(comment, &config.source.slot)
 }
 
 impl PlannedTable {

@@ -38,7 +38,8 @@ impl Database {
             .filter(|publication| publication.marks(&options.slot) && publication.may_alter)
             .and_then(|publication| publication.slot_record(&options.slot));
         let Some(record) = record else {
-            if self.is_slot_younger(options, stream).await? {
+            let is_marked = stream.publication.iter().any(|it| it.marks(&options.slot));
+            if is_marked && self.is_slot_younger(options).await? {
                 return Ok(SlotHistory::Younger);
             }
             return Ok(SlotHistory::Unbroken);

@@ -1,6 +1,6 @@
 //! The form in which every source reports its status.
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::CommandError;
 use crate::model::finding::Finding;
@@ -64,6 +64,14 @@ pub(super) fn causes_of<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> 
     let errors = findings.into_iter().map(std::slice::from_ref);
     let errors = errors.filter_map(PreflightError::from_findings);
     errors.map(|error| error.cause()).collect()
+}
+
+/// Serializes findings as a list of their single-line forms.
+pub(super) fn serialize_findings<S: Serializer>(
+    findings: &[Finding],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(findings.iter().map(Finding::to_string))
 }
 
 /// Says who reads a change log.

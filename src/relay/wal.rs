@@ -81,7 +81,6 @@ pub(crate) use conversion::{Convertibility, check_external_slot};
 pub(crate) use coverage::streamed_tables;
 pub(crate) use former_publication::FormerPublication;
 pub(crate) use former_slots::FormerSlots;
-pub(crate) use holding_slot::has_unfinished_start;
 pub(super) use lifecycle::WalRelay;
 pub(crate) use peek::PendingEvent;
 pub(crate) use peek::follow::follow;

@@ -21,7 +21,8 @@ use crate::driver::setup::{admit, check_new_table, sql_comment};
 use crate::driver::{CommandError, Output, SetupRequest};
 use crate::relay::wal::findings::conversion::{check_unfinished_conversion, unconverted_slot};
 use crate::relay::{
-    Failure, StorePlace, WalStore, check_slot_owner, find_slot_owner, with_blocker_reports,
+    Failure, StorePlace, StoredState, WalStore, check_slot_owner, find_slot_owner,
+    with_blocker_reports,
 };
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{
@@ -247,13 +248,14 @@ impl Setup<'_> {
             let database = self.connect(&options).await?;
             let steps = match &config.polling {
                 None => {
-                    let mut facts = database.facts_for_role(&config.source).await?;
+                    let facts = database.facts_for_role(&config.source).await?;
                     let store = WalStore::for_setup(config);
-                    let state = store.attach(&database, &mut facts.stream).await?;
+                    let state = store.read(&database).await?;
+                    let stored = state.about(&facts.stream);
                     if let Some(unavailable) = state.wait() {
                         output.notice(&format_args!("warning: {}", unavailable.what));
                     }
-                    let rows = inspect_rows(&database, &facts, &store).await?;
+                    let rows = inspect_rows(&database, &facts, &stored, &store).await?;
                     let owner = find_slot_owner(&database, &store).await?;
                     let is_taken_over = self.request.takes_over && owner.reader_pid.is_none();
                     let difference = check_slot_owner(&owner, config).filter(|_| !is_taken_over);
@@ -262,10 +264,9 @@ impl Setup<'_> {
                     if is_lost && first_start.recovery_slot.is_some() {
                         output.notice(&"warning: the replication slot was lost; to resume delivery, run `outboxd setup FILE --apply --resume`");
                     }
-                    let unfinished =
-                        check_unfinished_conversion(&first_start, &facts.stream, config);
+                    let unfinished = check_unfinished_conversion(&first_start, &stored, config);
                     let notices = Box::pin(slot::describe_unread_slot(
-                        &database, &facts, &owner, config,
+                        &database, &facts, &stored, &owner, config,
                     ))
                     .await?;
                     admit(difference.into_iter().chain(unfinished), output).and_then(|()| {
@@ -309,6 +310,7 @@ impl Setup<'_> {
 async fn inspect_rows(
     database: &Database,
     facts: &Facts,
+    stored: &StoredState,
     store: &WalStore,
 ) -> Result<RowFacts, SourceError> {
     let config = store.config();
@@ -327,8 +329,9 @@ async fn inspect_rows(
     };
     Ok(RowFacts {
         has_store,
-        is_snapshot_due: slot::is_left_to_run(database, facts, store).await,
+        is_snapshot_due: slot::is_left_to_run(database, facts, stored, store).await,
         deletable,
+        stored: stored.clone(),
     })
 }
 

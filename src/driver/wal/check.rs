@@ -15,8 +15,8 @@ use crate::relay::wal::{
     Convertibility, FormerPublication, FormerSlots, check_external_slot, check_standby_lag,
 };
 use crate::relay::{
-    ExpectedGap, Failure, GapForecast, GapList, WalStore, check_older_rows, check_slot_owner,
-    find_slot_owner, inspect_server, wal,
+    ExpectedGap, Failure, GapForecast, GapList, StoredState, WalStore, check_older_rows,
+    check_slot_owner, find_slot_owner, inspect_server, wal,
 };
 use crate::source::postgres::findings::{diagnose_login, diagnose_replication_login};
 use crate::source::postgres::{
@@ -32,8 +32,8 @@ pub(super) async fn check_database(
     let store = WalStore::for_command(config);
     let inspection = async {
         let database = Database::connect(source).await?;
-        let mut facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
-        let state = store.attach(&database, &mut facts.stream).await?;
+        let facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
+        let state = store.read(&database).await?;
         let owner = find_slot_owner(&database, &store).await?;
         let first_start = database.first_start_facts(source).await?;
         Ok((database, facts, first_start, owner, state))
@@ -42,16 +42,17 @@ pub(super) async fn check_database(
         Ok(result) => result,
         Err(error) => return (vec![diagnose_login(&error, source)], TopicSample::default()),
     };
+    let stored = state.about(&facts.stream);
     let mut findings = Vec::from_iter(check_slot_owner(&owner, config));
     if findings.iter().any(|it| it.severity == Severity::Error) {
         // The fixes of other findings would alter the other connector's publication.
         return (findings, TopicSample::default());
     }
-    if let Some(unfinished) = check_unfinished_conversion(&first_start, &facts.stream, config) {
+    if let Some(unfinished) = check_unfinished_conversion(&first_start, &stored, config) {
         // The other findings would take a missing slot for a first start or a loss.
         return (vec![unfinished], TopicSample::default());
     }
-    let former = FormerPublication::find(&database, &store, &facts.stream).await;
+    let former = FormerPublication::find(&database, &store, &facts.stream, &stored).await;
     match former.map(|former| former?.check(&facts.stream, source)) {
         // Their fixes would give up the events that only the former publication has.
         Ok(Some(refusal)) => return (vec![refusal], TopicSample::default()),
@@ -62,13 +63,14 @@ pub(super) async fn check_database(
     }
     findings.extend(wal::findings::check_start(
         &facts,
+        &stored,
         &first_start,
         config,
         SlotUse::Unknown,
     ));
     let slot = facts.stream.slot.as_ref();
     let recovery_slot = first_start.recovery_slot.as_ref();
-    let was_held = wal::has_held_position(&facts.stream, source);
+    let was_held = wal::has_held_position(&facts.stream, &stored);
     wal::findings::add_recovery_slot(&mut findings, slot, recovery_slot, was_held, config);
     // `run` stops at a slot that has been lost, unless it is told to start again.
     let is_slot_lost = findings.iter().any(Finding::is_lost_position);
@@ -76,12 +78,14 @@ pub(super) async fn check_database(
         &mut findings,
         &database,
         &facts,
+        &stored,
         config,
     ))
     .await;
     let external = Box::pin(check_external_slot(
         &database,
         &facts.stream,
+        &stored,
         &first_start,
         source,
     ))
@@ -91,13 +95,26 @@ pub(super) async fn check_database(
         "the publication has the slot's events",
     ));
     let former = FormerSlots::find_for_start(&database, &store, &facts.stream).await;
-    let former = former.map(|former| former.findings(&facts.stream, source));
+    let former = former.map(|former| former.findings(&facts.stream, &stored, source));
     findings.extend(or_unknown(former, "the connector has used another slot"));
     if state.is_known() {
-        let unread = Box::pin(check_first_read(&database, config, &facts.stream, &owner)).await;
+        let unread = Box::pin(check_first_read(
+            &database,
+            config,
+            &facts.stream,
+            &stored,
+            &owner,
+        ))
+        .await;
         findings.extend(or_unknown(unread, "the slot has every row of the outbox"));
     }
-    let expected = Box::pin(check_expected_gaps(&database, &store, &facts.stream)).await;
+    let expected = Box::pin(check_expected_gaps(
+        &database,
+        &store,
+        &facts.stream,
+        &stored,
+    ))
+    .await;
     findings.extend(or_unknown(expected, "the next start will open a gap"));
     let gaps = GapList::from_state(config, &state).with_slot_findings(&findings);
     findings.extend(gaps.findings(config));
@@ -158,12 +175,13 @@ async fn check_first_read(
     database: &Database,
     config: &PostgresSettings,
     stream: &StreamFacts,
+    stored: &StoredState,
     owner: &SlotOwner,
 ) -> Result<Option<Finding>, Failure> {
-    if !wal::is_slot_unread(database, &config.source, stream, owner).await? {
+    if !wal::is_slot_unread(database, &config.source, stream, stored, owner).await? {
         return Ok(None);
     }
-    match wal::check_unread_slot(database, config, stream).await? {
+    match wal::check_unread_slot(database, config, stream, stored).await? {
         None => Box::pin(check_older_rows(database, config, stream)).await,
         refusal => Ok(refusal),
     }
@@ -173,14 +191,18 @@ async fn check_expected_gaps(
     database: &Database,
     store: &WalStore,
     stream: &StreamFacts,
+    stored: &StoredState,
 ) -> Result<Vec<Finding>, Failure> {
     let config = store.config();
-    let forecast = GapForecast::of_wal(database, store, stream).await?;
+    let forecast = GapForecast::of_wal(database, store, stream, stored).await?;
     // A bypass that continues has a finding of its own, with the fix.
     let ended = forecast.expected.iter().filter(|gap| !gap.is_ongoing());
     let mut findings = Vec::from_iter(ended.map(ExpectedGap::finding));
 
-    if !forecast.has_position && database.is_slot_younger(&config.source, stream).await? {
+    if !forecast.has_position
+        && stored.is_marked
+        && database.is_slot_younger(&config.source).await?
+    {
         findings.extend(wal::findings::younger_slot_warning(stream, config));
     }
     Ok(findings)
@@ -191,13 +213,14 @@ async fn add_conversion_step(
     findings: &mut [Finding],
     database: &Database,
     facts: &Facts,
+    stored: &StoredState,
     config: &PostgresSettings,
 ) {
     let source = &config.source;
     for finding in findings {
         if finding.is_about(FindingSubject::UnconvertedSlot) {
             let convertibility =
-                Convertibility::find(database, source, &facts.stream, config).await;
+                Convertibility::find(database, source, &facts.stream, stored, config).await;
             *finding = convertibility.explain(&finding.what, &facts.stream, source);
         }
     }

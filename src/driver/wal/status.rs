@@ -5,7 +5,7 @@ mod text;
 use serde::Serialize;
 
 use crate::config::PostgresSettings;
-use crate::driver::status::{SourceBacklog, Summary, UpgradeCheck, causes_of};
+use crate::driver::status::{SourceBacklog, Summary, UpgradeCheck, causes_of, serialize_findings};
 use crate::driver::{CommandError, Output};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, GapView, OldestEvent, Operations, SlotView};
@@ -74,9 +74,10 @@ async fn fetch_status(
 ) -> Result<SlotStatus, SourceError> {
     let source = &config.source;
     let database = Database::connect(source).await?;
-    let mut facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
+    let facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
     let store = WalStore::for_command(config);
-    let state = store.attach(&database, &mut facts.stream).await?;
+    let state = store.read(&database).await?;
+    let stored = state.about(&facts.stream);
 
     let mut unchecked = Vec::new();
     let standby_finding = check_standby_lag(&database, &source.slot).await;
@@ -98,7 +99,13 @@ async fn fetch_status(
     let recovery_slot = first_start.recovery_slot.as_ref();
     let mut status = SlotStatus::new(&facts, &state, recovery_slot, pending, oldest, config);
 
-    let forecast = Box::pin(GapForecast::of_wal(&database, &store, &facts.stream)).await;
+    let forecast = Box::pin(GapForecast::of_wal(
+        &database,
+        &store,
+        &facts.stream,
+        &stored,
+    ))
+    .await;
     status.add_expected_gaps(match forecast {
         Ok(forecast) => forecast.expected,
         Err(error) => vec![ExpectedGap::undetermined(&error.to_string())],
@@ -114,16 +121,16 @@ async fn fetch_status(
 
     let owner = find_slot_owner(&database, &store).await?;
     let refusal = check_slot_owner(&owner, config).filter(|it| it.severity == Severity::Error);
-    let conversion = check_unfinished_conversion(&first_start, &facts.stream, config);
+    let conversion = check_unfinished_conversion(&first_start, &stored, config);
     let problems = refusal.iter().chain(&conversion).chain(&standby_finding);
     status.causes.extend(causes_of(problems.clone()));
-    status.problems.extend(problems.map(Finding::to_string));
+    status.problems.extend(problems.cloned());
     let omitted = check_omitted_operations(&facts.stream, source);
     status
         .causes
         .extend(omitted.iter().filter_map(|finding| finding.cause));
     let warnings = omitted.iter().chain(&unchecked);
-    status.warnings = warnings.map(Finding::to_string).collect();
+    status.warnings = warnings.cloned().collect();
     Ok(status)
 }
 
@@ -170,10 +177,14 @@ struct SlotStatus {
     /// `server_version_num`.
     server_version: i32,
     /// Problems with the slot.
-    problems: Vec<String>,
+    #[serde(serialize_with = "serialize_findings")]
+    problems: Vec<Finding>,
     /// What could not be checked. It does not affect the exit code.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<String>,
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        serialize_with = "serialize_findings"
+    )]
+    warnings: Vec<Finding>,
     /// The open gaps that are stored.
     gaps: Vec<GapView>,
     /// The periods that the next start will audit. Unless routine, they are also in `problems`.
@@ -272,7 +283,7 @@ impl SlotStatus {
                 && !slot.active
                 && nothing_pending,
             server_version: version,
-            problems: problems.iter().map(Finding::to_string).collect(),
+            problems,
             gaps,
             warnings: Vec::new(),
             expected_gaps: Vec::new(),
@@ -293,8 +304,7 @@ impl SlotStatus {
         for gap in &expected {
             let finding = gap.finding();
             self.causes.extend(finding.cause);
-            self.problems
-                .extend((!gap.is_routine()).then(|| finding.to_string()));
+            self.problems.extend((!gap.is_routine()).then_some(finding));
             self.ready_for_upgrade &= gap.is_routine();
         }
         self.expected_gaps = expected;
@@ -327,7 +337,7 @@ impl SlotStatus {
             self.backlog.is_in_snapshot = true;
         } else if let Some(finding) = check_holding_slot(Some(holding_slot), slot, config) {
             self.causes.extend(finding.cause);
-            self.problems.push(finding.to_string());
+            self.problems.push(finding);
         }
 
         self.holding_slot = Some(HoldingSlotStatus {
@@ -345,9 +355,10 @@ fn collect_problems(
     recovery_slot: Option<&SlotFacts>,
     config: &PostgresSettings,
 ) -> Vec<Finding> {
-    let mut findings = check_slot(&facts.stream, config, SlotUse::Unknown);
+    let stored = state.about(&facts.stream);
+    let mut findings = check_slot(&facts.stream, &stored, config, SlotUse::Unknown);
     let slot = facts.stream.slot.as_ref();
-    let was_held = has_held_position(&facts.stream, &config.source);
+    let was_held = has_held_position(&facts.stream, &stored);
     add_recovery_slot(&mut findings, slot, recovery_slot, was_held, config);
 
     findings.retain(|finding| finding.severity > Severity::Ok);

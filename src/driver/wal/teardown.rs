@@ -155,8 +155,8 @@ impl WalSurvey<'_> {
     async fn add_backlog(&mut self, state: &WalState) -> Result<(), Failure> {
         let source = &self.config.source;
         let database = &self.sessions.first;
-        let mut stream = database.stream_facts(source).await?;
-        state.attach_to(&mut stream, &source.slot);
+        let stream = database.stream_facts(source).await?;
+        let stored = state.about(&stream);
         match database.slot_backlog(&stream, source).await?.count {
             Pending::AtLeast(0) => self
                 .inventory
@@ -166,7 +166,8 @@ impl WalSurvey<'_> {
         }
 
         if state.is_known() {
-            let forecast = Box::pin(GapForecast::of_wal(database, &self.store, &stream)).await?;
+            let forecast =
+                Box::pin(GapForecast::of_wal(database, &self.store, &stream, &stored)).await?;
             if forecast.expected.iter().any(ExpectedGap::is_ongoing) {
                 let sign = "an outbox's events bypass the slot; see `outboxd status FILE`";
                 self.inventory.add_loss(sign.to_owned());

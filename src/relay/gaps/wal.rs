@@ -40,7 +40,7 @@ use tokio::sync::{Notify, watch};
 pub(in crate::relay) use check::record_skip;
 pub(in crate::relay) use first_start::FirstStartNote;
 pub(in crate::relay) use stored::KnownCluster;
-pub(in crate::relay) use stored::Stored;
+pub(crate) use stored::Stored;
 pub(crate) use stores::{Place, State, WalStore};
 pub(in crate::relay) use tracker::Exclusion;
 

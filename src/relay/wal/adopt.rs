@@ -82,10 +82,10 @@ impl Handover {
     /// Fails if the database cannot be queried.
     pub(crate) async fn inspect(config: &PostgresSettings) -> Result<Self, Failure> {
         let database = Database::connect(&config.source).await?;
-        let mut facts = database.facts(&config.source).await?;
+        let facts = database.facts(&config.source).await?;
         let store = WalStore::for_command(config);
-        store.attach(&database, &mut facts.stream).await?;
-        let mut obstacles = findings::check_database(&facts, config, SlotUse::Unknown);
+        let stored = store.read(&database).await?.about(&facts.stream);
+        let mut obstacles = findings::check_database(&facts, &stored, config, SlotUse::Unknown);
         let owner = find_slot_owner(&database, &store).await?;
         obstacles.extend(check_slot_owner(&owner, config));
         obstacles.retain(|finding| finding.severity == Severity::Error);

@@ -16,7 +16,7 @@ use crate::model::{ErrorChain, RelationId, TableName, list_names};
 use crate::ops::ConnectorStatus;
 use crate::relay::delivery::{Delivery, DeliveryHealth};
 use crate::relay::error::Failure;
-use crate::relay::gaps::ledger::{Backfill, BackfillState, Gap};
+use crate::relay::gaps::ledger::{Backfill, BackfillState, Gap, KnownTables};
 use crate::relay::gaps::wal::{Gaps, Stored};
 use crate::relay::stop::Stop;
 use crate::source::postgres::{
@@ -83,27 +83,26 @@ impl Backfiller<'_> {
     /// # Errors
     /// Fails only if a published table may have unsent rows, so that the stream must not continue.
     async fn run(&self, health: &mut DeliveryHealth<'_>) -> Result<(), Failure> {
-        let stream = match self.inspect().await {
-            Ok(stream) => stream,
+        let (stream, stored) = match self.inspect().await {
+            Ok(inspection) => inspection,
             Err(error) if self.gaps.has_pending_backfill() => return Err(error.into()),
             Err(error) => {
                 self.report_failure(&self.gaps.publishable(), &ErrorChain(&error).to_string());
                 return Ok(());
             }
         };
-        let stored = Stored::from_facts(&stream, &self.config.source.slot).gaps;
-        let gaps = stored.open.iter();
+        let known = stored.gaps.known_tables().cloned().unwrap_or_default();
+        let gaps = stored.gaps.open.iter();
         for gap in gaps.filter(|gap| gap.has_backfill(BackfillState::Pending)) {
             // The original snapshot is gone, so rows that are also in the stream become duplicates.
             let reader = self.connect().await?.begin_reading(None).await?;
-            self.complete(gap, &stream, reader, VisibleRows::All, health)
+            self.complete(gap, &stream, &known, reader, VisibleRows::All, health)
                 .await?;
         }
-        let new_outboxes = NewOutboxes::find(&stream, self.config);
+        let new_outboxes = NewOutboxes::find(&stream, &stored, self.config);
         let tables = stream.tables.iter();
         let new_outboxes: Vec<_> = tables.filter(|it| new_outboxes.contains(it)).collect();
         for batch in new_outboxes.chunks(MAX_BATCH) {
-            let known = stored.known_tables().cloned().unwrap_or_default();
             let tables = batch.iter().map(|outbox| &outbox.table);
             let recreated = tables.filter(|it| known.origin(it.id, &it.name).is_recreated());
             let gap = Gap {
@@ -111,7 +110,7 @@ impl Backfiller<'_> {
                 since: known.since.clone(),
                 ..Gap::default()
             };
-            Box::pin(self.publish(batch, gap, &stream, health)).await?;
+            Box::pin(self.publish(batch, gap, &stream, &known, health)).await?;
         }
         Ok(())
     }
@@ -123,11 +122,11 @@ impl Backfiller<'_> {
             .await
     }
 
-    async fn inspect(&self) -> Result<StreamFacts, SourceError> {
+    async fn inspect(&self) -> Result<(StreamFacts, Stored), SourceError> {
         let database = self.connect().await?;
-        let mut stream = database.stream_facts(&self.config.source).await?;
-        self.gaps.store().attach(&*database, &mut stream).await?;
-        Ok(stream)
+        let stream = database.stream_facts(&self.config.source).await?;
+        let stored = self.gaps.store().read(&*database).await?.about(&stream);
+        Ok((stream, stored))
     }
 
     async fn publish(
@@ -135,6 +134,7 @@ impl Backfiller<'_> {
         batch: &[&OutboxFacts],
         gap: Gap,
         stream: &StreamFacts,
+        known: &KnownTables,
         health: &mut DeliveryHealth<'_>,
     ) -> Result<(), Failure> {
         let (uncommitted, reason) = match self.begin(batch, gap).await {
@@ -169,8 +169,15 @@ impl Backfiller<'_> {
         );
         match gap.has_backfill(BackfillState::Pending) {
             true => {
-                self.complete(&gap, stream, reader, VisibleRows::Unpublished, health)
-                    .await
+                self.complete(
+                    &gap,
+                    stream,
+                    known,
+                    reader,
+                    VisibleRows::Unpublished,
+                    health,
+                )
+                .await
             }
             false => Ok(()),
         }
@@ -233,6 +240,7 @@ impl Backfiller<'_> {
         &self,
         gap: &Gap,
         stream: &StreamFacts,
+        known: &KnownTables,
         reader: Box<dyn SlotReader>,
         extent: VisibleRows,
         health: &mut DeliveryHealth<'_>,
@@ -240,7 +248,10 @@ impl Backfiller<'_> {
         let names = list_names(&gap.tables);
         let position = stream.slot.as_ref().and_then(|slot| slot.server_lsn);
         self.gaps.on_backfill(position.unwrap_or_default());
-        let state = match self.send_rows(gap, stream, reader, extent, health).await {
+        let state = match self
+            .send_rows(gap, stream, known, reader, extent, health)
+            .await
+        {
             Ok(rows::BackfillOutcome { rows, is_complete }) => {
                 tracing::info!(
                     "Rows sent that were written to {names} before it was published: {rows}."

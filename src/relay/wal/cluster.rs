@@ -6,7 +6,7 @@
 use crate::config::PostgresSettings;
 use crate::model::{ErrorChain, short_digest};
 use crate::relay::gaps::wal::{Gaps, KnownCluster, Stored};
-use crate::source::postgres::{PublicationFacts, Server};
+use crate::source::postgres::Server;
 
 /// Returns a digest of the cluster and the routing, if the brokers identify themselves.
 pub(super) async fn resolve_destination(config: &PostgresSettings) -> Option<u32> {
@@ -16,12 +16,8 @@ pub(super) async fn resolve_destination(config: &PostgresSettings) -> Option<u32
 }
 
 /// Returns whether the state lacks the cluster of this connector.
-pub(super) fn is_unrecorded(
-    publication: Option<&PublicationFacts>,
-    config: &PostgresSettings,
-) -> bool {
-    let comment = publication.and_then(|publication| publication.comment.as_deref());
-    let known = Stored::parse(comment, &config.source.slot).gaps.cluster;
+pub(super) fn is_unrecorded(stored: &Stored, config: &PostgresSettings) -> bool {
+    let known = stored.gaps.cluster;
     known.is_none_or(|known| known.configured != config.identity().destination())
 }
 

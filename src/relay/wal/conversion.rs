@@ -12,6 +12,7 @@ use super::former_publication::{observe, predates_slot};
 use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, FindingSubject, Severity};
 use crate::model::{Cause, SlotName, advice, scale_interval};
+use crate::relay::gaps::wal::Stored;
 use crate::relay::offsets::{OffsetLookup, find_debezium_offset};
 use crate::source::postgres::{
     Database, Decoding, FirstStartFacts, SlotSession, SlotTrial, SnapshotMode, SourceError,
@@ -48,6 +49,7 @@ impl Convertibility {
         database: &Database,
         options: &SourceOptions,
         stream: &StreamFacts,
+        stored: &Stored,
         config: &PostgresSettings,
     ) -> Self {
         let publication = stream.publication.as_ref();
@@ -55,7 +57,7 @@ impl Convertibility {
             return Self::Unpublished;
         }
 
-        let other_error = check_stream(stream, config, SlotUse::Unknown)
+        let other_error = check_stream(stream, stored, config, SlotUse::Unknown)
             .into_iter()
             .find(|finding| {
                 finding.severity == Severity::Error
@@ -240,6 +242,7 @@ fn convert_command(stream: &StreamFacts) -> &'static str {
 pub(crate) async fn check_external_slot(
     database: &dyn SlotSession,
     stream: &StreamFacts,
+    stored: &Stored,
     first_start: &FirstStartFacts,
     source: &SourceOptions,
 ) -> Result<Option<Finding>, SourceError> {
@@ -247,7 +250,7 @@ pub(crate) async fn check_external_slot(
         return Ok(None);
     };
     let original = first_start.original_slot.as_deref();
-    let is_external = original.is_some() || !publication.marks(&source.slot);
+    let is_external = original.is_some() || !stored.is_marked;
     let is_readable = slot.is_in_this_database() && !slot.is_lost() && !slot.needs_conversion();
     if !is_external
         || !is_readable

@@ -49,6 +49,7 @@ use isolation::{ErrorScope, ScopedFindings, isolate};
 use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, advice};
+use crate::relay::gaps::wal::Stored;
 use crate::source::postgres::{Facts, FirstStartFacts, ServerFacts, StreamFacts};
 
 /// Checks the server's settings and limits for a connector whose slot does not exist yet.
@@ -60,10 +61,11 @@ pub(crate) fn check_server(server: &ServerFacts) -> Vec<Finding> {
 /// as another role.
 pub(crate) fn check_database(
     facts: &Facts,
+    stored: &Stored,
     config: &PostgresSettings,
     slot_use: SlotUse,
 ) -> Vec<Finding> {
-    let mut findings = check_start(facts, &FirstStartFacts::default(), config, slot_use);
+    let mut findings = check_start(facts, stored, &FirstStartFacts::default(), config, slot_use);
     if facts.role.is_none() {
         findings.push(Finding::error(
             format!(
@@ -79,22 +81,24 @@ pub(crate) fn check_database(
 /// Runs all database checks.
 pub(crate) fn check_start(
     facts: &Facts,
+    stored: &Stored,
     first_start: &FirstStartFacts,
     config: &PostgresSettings,
     slot_use: SlotUse,
 ) -> Vec<Finding> {
-    let of_stream = check_stream(&facts.stream, config, slot_use);
+    let of_stream = check_stream(&facts.stream, stored, config, slot_use);
     complete(of_stream, facts, first_start, config)
 }
 
 /// Like [`check_start`], but one outbox's error does not stop the others.
 pub(super) fn check_start_isolated(
     facts: &Facts,
+    stored: &Stored,
     first_start: &FirstStartFacts,
     config: &PostgresSettings,
     slot_use: SlotUse,
 ) -> Vec<Finding> {
-    let of_stream = check_stream_isolated(&facts.stream, config, slot_use).findings;
+    let of_stream = check_stream_isolated(&facts.stream, stored, config, slot_use).findings;
     complete(of_stream, facts, first_start, config)
 }
 
@@ -127,37 +131,44 @@ fn complete(
 /// Checks the slot, publication and tables, which can change while the relay runs (rule R8).
 pub(crate) fn check_stream(
     stream: &StreamFacts,
+    stored: &Stored,
     config: &PostgresSettings,
     slot_use: SlotUse,
 ) -> Vec<Finding> {
-    check_stream_scoped(stream, config, slot_use).into_findings()
+    check_stream_scoped(stream, stored, config, slot_use).into_findings()
 }
 
 /// Like [`check_stream`], but one outbox's error does not stop the others.
 pub(super) fn check_stream_isolated(
     stream: &StreamFacts,
+    stored: &Stored,
     config: &PostgresSettings,
     slot_use: SlotUse,
 ) -> Isolated {
     isolate(
-        check_stream_scoped(stream, config, slot_use),
+        check_stream_scoped(stream, stored, config, slot_use),
         stream,
+        stored,
         config,
     )
 }
 
 fn check_stream_scoped(
     stream: &StreamFacts,
+    stored: &Stored,
     config: &PostgresSettings,
     slot_use: SlotUse,
 ) -> ScopedFindings {
     let mut findings = ScopedFindings::default();
-    findings.add(ErrorScope::Connector, check_slot(stream, config, slot_use));
+    findings.add(
+        ErrorScope::Connector,
+        check_slot(stream, stored, config, slot_use),
+    );
     // Listed in the order in which they should be fixed.
     findings.0.extend(table::findings(stream, config).0);
     findings.0.extend(other_tables::findings(stream, config).0);
 
-    let mut of_publication = publication::findings(stream, config).0;
+    let mut of_publication = publication::findings(stream, stored, config).0;
     if conversion::unconverted_slot(stream).is_some() {
         // The steps of the conversion create the publication, and try it instead of warning.
         of_publication.retain(|(_, finding)| {
@@ -173,10 +184,11 @@ fn check_stream_scoped(
 /// Checks only the slot.
 pub(crate) fn check_slot(
     stream: &StreamFacts,
+    stored: &Stored,
     config: &PostgresSettings,
     slot_use: SlotUse,
 ) -> Vec<Finding> {
-    slot::findings(stream, config, slot_use)
+    slot::findings(stream, stored, config, slot_use)
 }
 
 #[cfg(test)]

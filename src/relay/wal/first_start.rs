@@ -16,7 +16,7 @@ use crate::config::PostgresSettings;
 use crate::model::{Cause, Lsn, MAX_LISTED_NAMES, Problem, UnsentReason, Xid, quantity};
 use crate::ops;
 use crate::relay::error::Failure;
-use crate::relay::gaps::wal::Gaps;
+use crate::relay::gaps::wal::{Gaps, Stored};
 use crate::relay::stop::Stop;
 use crate::source::advisory::Advisory;
 use crate::source::postgres::{
@@ -76,8 +76,13 @@ impl<'c> FirstStart<'c> {
     }
 
     /// Takes over the result of a preflight's inspection, before gap detection sees it.
-    pub(super) fn on_inspected(&mut self, stream: &StreamFacts, is_table_awaited: bool) {
-        self.holding_slot.recall(stream);
+    pub(super) fn on_inspected(
+        &mut self,
+        stream: &StreamFacts,
+        stored: &Stored,
+        is_table_awaited: bool,
+    ) {
+        self.holding_slot.recall(stream, stored);
         if is_table_awaited {
             return;
         }
@@ -100,6 +105,7 @@ impl<'c> FirstStart<'c> {
         &mut self,
         session: &dyn SlotSession,
         stream: &StreamFacts,
+        stored: &Stored,
         facts: &FirstStartFacts,
         awaited: &AwaitedTable,
     ) -> Result<(), Failure> {
@@ -114,7 +120,10 @@ impl<'c> FirstStart<'c> {
         let lock_waits = session.lock_waits(source).await?;
 
         let secure_position = async {
-            if let Some(held) = self.prepare(session, stream, facts, Some(awaited)).await? {
+            if let Some(held) = self
+                .prepare(session, stream, stored, facts, Some(awaited))
+                .await?
+            {
                 return Ok(held);
             }
 
@@ -140,13 +149,14 @@ impl<'c> FirstStart<'c> {
         &mut self,
         session: Box<dyn SlotSession>,
         stream: &StreamFacts,
+        stored: &Stored,
         facts: &FirstStartFacts,
     ) -> Result<Option<PendingSnapshot>, Failure> {
         let config = self.config;
         let report_blocker = blocker_reporter(&config.source, self.status);
         let lock_waits = session.lock_waits(&config.source).await?;
 
-        let set_up = self.set_up(session, stream, facts);
+        let set_up = self.set_up(session, stream, stored, facts);
         let outcome = report_during(lock_waits, report_blocker, set_up).await;
         self.status.set_starting();
         outcome
@@ -156,6 +166,7 @@ impl<'c> FirstStart<'c> {
         &mut self,
         session: Box<dyn SlotSession>,
         stream: &StreamFacts,
+        stored: &Stored,
         facts: &FirstStartFacts,
     ) -> Result<Option<PendingSnapshot>, Failure> {
         let config = self.config;
@@ -179,7 +190,7 @@ impl<'c> FirstStart<'c> {
         if awaited_since.is_some() && is_unrecorded {
             self.gaps.on_late_publication(&*session).await?;
         }
-        let held = self.prepare(&*session, stream, facts, None).await?;
+        let held = self.prepare(&*session, stream, stored, facts, None).await?;
 
         if let Some(held) = held
             && self
@@ -224,6 +235,7 @@ impl<'c> FirstStart<'c> {
         &mut self,
         session: &dyn SlotSession,
         stream: &StreamFacts,
+        stored: &Stored,
         facts: &FirstStartFacts,
         awaited: Option<&AwaitedTable>,
     ) -> Result<Option<Lsn>, SourceError> {
@@ -235,13 +247,13 @@ impl<'c> FirstStart<'c> {
         let found = facts.holding_slot.as_ref();
         let holding_slot = &mut self.holding_slot;
         let held = holding_slot
-            .resume(session, stream, found, awaited.is_none())
+            .resume(session, stream, stored, found, awaited.is_none())
             .await?;
         prepare_publication(session, &source, stream).await?;
         if held.is_none() {
             let has_table = awaited.is_none_or(|awaited| !awaited.incomplete.is_empty());
             holding_slot
-                .abandon(session, stream, found, has_table)
+                .abandon(session, stored, found, has_table)
                 .await?;
         }
 

@@ -24,13 +24,14 @@ impl FormerPublication {
         database: &dyn SlotSession,
         store: &WalStore,
         stream: &StreamFacts,
+        own: &Stored,
     ) -> Result<Option<Self>, SourceError> {
         let source = &store.config().source;
         let Some(slot) = &stream.slot else {
             return Ok(None);
         };
 
-        let mut latest = Stored::from_facts(stream, &source.slot);
+        let mut latest = own.clone();
         if latest.is_for_other_publication(source) {
             latest = Stored::default();
         }

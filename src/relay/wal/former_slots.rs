@@ -174,8 +174,8 @@ impl FormerSlots {
     }
 
     /// Returns the latest of the connector's own slots, if the configured one has yet to be created.
-    fn predecessor(&self, stream: &StreamFacts, source: &SourceOptions) -> Option<&FormerSlot> {
-        let is_new = Stored::from_facts(stream, &source.slot).is_blank();
+    fn predecessor(&self, stream: &StreamFacts, own: &Stored) -> Option<&FormerSlot> {
+        let is_new = own.is_blank();
         // If only the note of a first start is left, its loss must open a gap.
         let has_state = |slot: &&FormerSlot| {
             slot.position().is_some() || is_new && slot.stored.gaps.first_start.is_some()
@@ -191,17 +191,21 @@ impl FormerSlots {
     }
 
     /// Returns whether `run` has to create the configured slot from a former one.
-    pub(crate) fn has_predecessor(&self, stream: &StreamFacts, source: &SourceOptions) -> bool {
-        self.predecessor(stream, source).is_some()
+    pub(crate) fn has_predecessor(&self, stream: &StreamFacts, own: &Stored) -> bool {
+        self.predecessor(stream, own).is_some()
     }
 
     /// Says what will become of the predecessor, and reports the other slots that nothing reads.
-    pub(crate) fn findings(&self, stream: &StreamFacts, source: &SourceOptions) -> Vec<Finding> {
-        let own = Stored::from_facts(stream, &source.slot);
-        let predecessor = self.predecessor(stream, source);
+    pub(crate) fn findings(
+        &self,
+        stream: &StreamFacts,
+        own: &Stored,
+        source: &SourceOptions,
+    ) -> Vec<Finding> {
+        let predecessor = self.predecessor(stream, own);
         let check = |slot: &FormerSlot| match predecessor {
             Some(former) if former.record.name == slot.record.name => describe(former, source),
-            _ => slot.check_abandoned(&own),
+            _ => slot.check_abandoned(own),
         };
         let relevant = self.recorded.iter().filter(|slot| slot.is_relevant(stream));
         let mut findings = Vec::from_iter(relevant.filter_map(check));
@@ -222,18 +226,19 @@ impl FormerSlots {
         &self,
         database: &dyn SlotSession,
         stream: &StreamFacts,
+        own: &Stored,
         store: &WalStore,
     ) -> Result<bool, SourceError> {
         let source = &store.config().source;
         let holding_slot = source.slot.holding();
-        let former = self.predecessor(stream, source);
+        let former = self.predecessor(stream, own);
         let Some(former) = former.filter(|former| !former.facts().is_some_and(SlotFacts::is_lost))
         else {
             return Ok(false);
         };
         if database.slot_facts(&holding_slot).await?.is_some() {
             // Without any state, it was only created while the topic was unavailable. The predecessor is earlier.
-            if !store.has_named_topic() || !Stored::from_facts(stream, &source.slot).is_blank() {
+            if !store.has_named_topic() || !own.is_blank() {
                 return Ok(false);
             }
             if former.existing.is_some() {

@@ -22,11 +22,6 @@ use crate::source::postgres::{
 const CLAIM_RETRIES: u32 = 50;
 const CLAIM_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Returns whether the stored state says that a first start is unfinished.
-pub(crate) fn has_unfinished_start(stream: &StreamFacts, slot: &SlotName) -> bool {
-    Stored::from_facts(stream, slot).gaps.first_start.is_some()
-}
-
 /// What a connector knows about its holding slot, across attempts.
 pub(super) struct HoldingSlot<'c> {
     config: &'c PostgresSettings,
@@ -67,17 +62,12 @@ impl<'c> HoldingSlot<'c> {
         self.note.as_ref().is_some_and(|note| note.has_outbox)
     }
 
-    fn stored_note(&self, stream: &StreamFacts) -> Option<FirstStartNote> {
-        let stored = Stored::from_facts(stream, &self.config.source.slot);
-        stored.gaps.first_start
-    }
-
     /// Takes over what other processes have noted.
-    pub(super) fn recall(&mut self, stream: &StreamFacts) {
+    pub(super) fn recall(&mut self, stream: &StreamFacts, stored: &Stored) {
         self.has_successor = stream.slot.is_some();
         self.is_provisional &= !self.has_successor;
 
-        let Some(mut stored) = self.stored_note(stream) else {
+        let Some(mut stored) = stored.gaps.first_start.clone() else {
             self.note.take_if(|_| self.has_successor);
             return;
         };
@@ -99,6 +89,7 @@ impl<'c> HoldingSlot<'c> {
         &mut self,
         database: &dyn SlotSession,
         stream: &StreamFacts,
+        stored: &Stored,
         found: Option<&SlotFacts>,
         has_outbox: bool,
     ) -> Result<Option<Lsn>, SourceError> {
@@ -112,8 +103,7 @@ impl<'c> HoldingSlot<'c> {
             Some(note) => note,
             None => {
                 // The connector was put on record before the holding slot was created.
-                let is_comment_lost =
-                    publication.may_alter && !publication.records_owner(&self.config.source.slot);
+                let is_comment_lost = publication.may_alter && stored.owner.is_none();
                 self.gaps
                     .reconstruct_first_start(database, slot.catalog_xmin, is_comment_lost)
                     .await?
@@ -145,7 +135,7 @@ impl<'c> HoldingSlot<'c> {
     pub(super) async fn abandon(
         &mut self,
         database: &dyn SlotSession,
-        stream: &StreamFacts,
+        stored: &Stored,
         found: Option<&SlotFacts>,
         has_table: bool,
     ) -> Result<(), SourceError> {
@@ -163,7 +153,7 @@ impl<'c> HoldingSlot<'c> {
         let has_gap = self.note.as_ref().is_some_and(|note| note.gap.is_some());
         if may_have_events && !has_gap {
             // After a failover, only a note that the new server has too is from its past.
-            let mut note = self.stored_note(stream).unwrap_or_default();
+            let mut note = stored.gaps.first_start.clone().unwrap_or_default();
             let cause = self.describe_loss(&loss);
             let gap = self.gaps.open_first_start_gap(database, cause, &note);
             note.gap = Some(gap.await?);

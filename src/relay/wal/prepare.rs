@@ -19,10 +19,10 @@ use crate::model::finding::Finding;
 use crate::model::{Cause, Lsn, Problem};
 use crate::ops;
 use crate::relay::error::{Failure, PreflightError};
-use crate::relay::gaps::wal::Gaps;
+use crate::relay::gaps::wal::{Gaps, Stored};
 use crate::source::postgres::{
-    Facts, FirstStartFacts, OutboxFacts, PublicationFacts, Server, SlotFacts, SlotOwner,
-    SlotSession, SourceError, StreamFacts,
+    Facts, FirstStartFacts, OutboxFacts, Server, SlotFacts, SlotOwner, SlotSession, SourceError,
+    StreamFacts,
 };
 
 /// The `wal_sender_timeout` to set for the session if the server has it disabled.
@@ -42,8 +42,8 @@ pub(crate) struct PreparedStream {
     pub(crate) start: Lsn,
     /// The existing outbox tables.
     pub(crate) tables: Vec<OutboxFacts>,
-    /// The publication, unless it had to be created.
-    pub(crate) publication: Option<PublicationFacts>,
+    /// The state that was stored at the inspection.
+    pub(crate) stored: Stored,
     /// Existing rows that must be sent first. If set, the slot has not been created yet.
     pub(crate) pending_snapshot: Option<PendingSnapshot>,
     /// The findings, whose warnings have already been logged.
@@ -70,6 +70,7 @@ pub(super) struct WalPreflight<'p, 'c> {
 /// A state of the server in which no finding prevents streaming.
 struct Inspection {
     facts: Facts,
+    stored: Stored,
     first_start: FirstStartFacts,
     owner: SlotOwner,
     findings: Vec<Finding>,
@@ -111,7 +112,13 @@ impl WalPreflight<'_, '_> {
                 return Err(unavailable.into());
             } else if let Some(awaited) = &inspection.awaited {
                 self.first_start
-                    .wait_for_table(&*database, stream, &inspection.first_start, awaited)
+                    .wait_for_table(
+                        &*database,
+                        stream,
+                        &inspection.stored,
+                        &inspection.first_start,
+                        awaited,
+                    )
                     .await?;
             } else if let Some(holder) = stream.slot.as_ref().and_then(|slot| slot.holder.as_ref())
             {
@@ -142,9 +149,12 @@ impl WalPreflight<'_, '_> {
             self.take_over_slot(&*database, slot, &inspection).await?;
             self.start_gap_detection(&*database, is_takeover).await?;
         } else {
-            let first_start = self
-                .first_start
-                .run(database, stream, &inspection.first_start);
+            let first_start = self.first_start.run(
+                database,
+                stream,
+                &inspection.stored,
+                &inspection.first_start,
+            );
             pending_snapshot = first_start.await?;
             if pending_snapshot.is_none() {
                 gaps.on_slot_created();
@@ -154,7 +164,10 @@ impl WalPreflight<'_, '_> {
         }
 
         let Inspection {
-            facts, findings, ..
+            facts,
+            stored,
+            findings,
+            ..
         } = inspection;
         let confirmed = facts.stream.slot.and_then(|slot| slot.confirmed_flush_lsn);
         let configured_timeout = facts.server.wal_sender_timeout();
@@ -165,7 +178,7 @@ impl WalPreflight<'_, '_> {
             confirmed,
             start: confirmed.or(gaps.slot_position()).unwrap_or_default(),
             tables: facts.stream.tables,
-            publication: facts.stream.publication,
+            stored,
             pending_snapshot,
             findings,
         })
@@ -189,7 +202,8 @@ impl WalPreflight<'_, '_> {
         let (mut facts, is_claimed) = inspect_and_claim(database, config, status).await?;
 
         let store = gaps.store();
-        let state = store.attach_for_start(database, &mut facts.stream).await?;
+        let state = store.refresh_for_start(database, &facts.stream).await?;
+        let mut stored = state.about(&facts.stream);
         let has_slot = facts
             .stream
             .slot
@@ -202,11 +216,11 @@ impl WalPreflight<'_, '_> {
         let mut former_slots = FormerSlots::find_for_start(database, store, &facts.stream).await?;
         if state.wait().is_none()
             && former_slots
-                .continue_from_predecessor(database, &facts.stream, store)
+                .continue_from_predecessor(database, &facts.stream, &stored, store)
                 .await?
         {
             facts = database.facts(options).await?;
-            store.attach(database, &mut facts.stream).await?;
+            stored = store.read(database).await?.about(&facts.stream);
             former_slots = FormerSlots::find(database, store).await?;
         }
         let first_start = database.first_start_facts(options).await?;
@@ -221,14 +235,14 @@ impl WalPreflight<'_, '_> {
         let rivalry = difference.as_ref().filter(|_| has_rival);
         status.set_replica_difference(rivalry.map(Finding::to_string));
 
-        refuse_unconverted_slot(database, &facts, &first_start, config).await?;
+        refuse_unconverted_slot(database, &facts, &stored, &first_start, config).await?;
         if first_start.conversion_copy.iter().any(SlotFacts::is_lost) {
             // The stored position remains as evidence, and a recovery slot may need the place.
             database.drop_slot(&options.slot.conversion_copy()).await?;
         }
 
         // The other fixes would give up the events that only the former publication has.
-        let former_publication = FormerPublication::find(database, store, stream).await?;
+        let former_publication = FormerPublication::find(database, store, stream, &stored).await?;
         if let Some(former) = &former_publication {
             if let Some(refusal) = former.check(stream, options) {
                 return Err(refusal.into());
@@ -245,15 +259,20 @@ impl WalPreflight<'_, '_> {
             slot_use
         };
         let mut all_findings =
-            findings::check_start_isolated(&facts, &first_start, config, slot_use);
+            findings::check_start_isolated(&facts, &stored, &first_start, config, slot_use);
         all_findings.extend(state.finding(options).filter(|_| !store.can_store()));
-        all_findings.extend(former_slots.findings(stream, options));
+        all_findings.extend(former_slots.findings(stream, &stored, options));
         all_findings
             .extend(difference.filter(|_| !has_waited_for_slot || owner.reader_pid.is_some()));
 
         let awaited = AwaitedTable::find(&facts, &first_start, config);
-        gaps.set_facts(stream, findings::exclusions(stream, config));
-        self.first_start.on_inspected(stream, awaited.is_some());
+        gaps.set_facts(
+            stream,
+            &stored,
+            findings::exclusions(stream, &stored, config),
+        );
+        self.first_start
+            .on_inspected(stream, &stored, awaited.is_some());
         gaps.check(database).await?;
         gaps.store_interruption(database).await;
 
@@ -263,6 +282,7 @@ impl WalPreflight<'_, '_> {
             status,
             gaps,
             stream,
+            stored: &stored,
             related: &first_start,
             slot_use,
         };
@@ -286,8 +306,9 @@ impl WalPreflight<'_, '_> {
         );
 
         if gaps.slot_position().is_none() {
-            all_findings
-                .extend(check_unrecorded_slot(database, config, stream, &owner, gaps).await?);
+            all_findings.extend(
+                check_unrecorded_slot(database, config, stream, &stored, &owner, gaps).await?,
+            );
         }
 
         self.warning_log.log_warnings(&all_findings);
@@ -302,6 +323,7 @@ impl WalPreflight<'_, '_> {
         }
         Ok(Some(Inspection {
             facts,
+            stored,
             first_start,
             owner,
             findings: all_findings,
@@ -325,7 +347,9 @@ impl WalPreflight<'_, '_> {
             self.first_start.holding_slot.release(database).await?;
         }
 
-        self.gaps.mark_external_slot(database, stream).await?;
+        self.gaps
+            .mark_external_slot(database, stream, &inspection.stored)
+            .await?;
         let store = self.gaps.store();
         if store.can_store() {
             record_owner(database, &inspection.owner, store).await?;
@@ -348,23 +372,23 @@ async fn check_unrecorded_slot(
     database: &dyn SlotSession,
     config: &PostgresSettings,
     stream: &StreamFacts,
+    stored: &Stored,
     owner: &SlotOwner,
     gaps: &Gaps,
 ) -> Result<Option<Finding>, Failure> {
-    if is_slot_unread(database, &config.source, stream, owner).await? {
+    if is_slot_unread(database, &config.source, stream, stored, owner).await? {
         // A slot that cannot be tried is left to the stream.
-        if let Ok(Some(refusal)) = Box::pin(check_unread_slot(database, config, stream)).await {
+        if let Ok(Some(refusal)) =
+            Box::pin(check_unread_slot(database, config, stream, stored)).await
+        {
             return Err(refusal.into());
         }
         gaps.on_unread_slot();
     }
 
-    Ok(
-        match database.is_slot_younger(&config.source, stream).await {
-            Ok(true) => findings::younger_slot_warning(stream, config),
-            Ok(false) | Err(_) => None,
-        },
-    )
+    let is_younger =
+        stored.is_marked && matches!(database.is_slot_younger(&config.source).await, Ok(true));
+    Ok(findings::younger_slot_warning(stream, config).filter(|_| is_younger))
 }
 
 /// Fails while the events are in a slot of another plug-in, or in the copy of an unfinished conversion.
@@ -372,17 +396,19 @@ async fn check_unrecorded_slot(
 async fn refuse_unconverted_slot(
     database: &dyn SlotSession,
     facts: &Facts,
+    stored: &Stored,
     first_start: &FirstStartFacts,
     config: &PostgresSettings,
 ) -> Result<(), Failure> {
     let refusals =
-        if let Some(unfinished) = check_unfinished_conversion(first_start, &facts.stream, config) {
+        if let Some(unfinished) = check_unfinished_conversion(first_start, stored, config) {
             vec![unfinished]
         } else if unconverted_slot(&facts.stream).is_some() {
-            findings::check_start(facts, first_start, config, SlotUse::Unknown)
+            findings::check_start(facts, stored, first_start, config, SlotUse::Unknown)
         } else if first_start.original_slot.is_some() {
             // A copy that cannot be tried, as without a free slot, is left to the stream and gap detection.
-            let trial = check_external_slot(database, &facts.stream, first_start, &config.source);
+            let trial =
+                check_external_slot(database, &facts.stream, stored, first_start, &config.source);
             Vec::from_iter(Box::pin(trial).await.ok().flatten())
         } else {
             Vec::new()

@@ -13,7 +13,6 @@ use tokio::time::timeout;
 
 use super::failover::apply_failover;
 use super::findings::{SlotUse, is_copied_database};
-use super::holding_slot::has_unfinished_start;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, ErrorClass, Problem, SlotName, advice};
@@ -30,8 +29,8 @@ use crate::source::postgres::{
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns whether a recovery slot is on record as created, and the connector has not resumed since.
-pub(crate) fn has_held_position(stream: &StreamFacts, source: &SourceOptions) -> bool {
-    Stored::from_facts(stream, &source.slot).is_held() && !is_copied_database(stream, source)
+pub(crate) fn has_held_position(stream: &StreamFacts, stored: &Stored) -> bool {
+    stored.is_held() && !is_copied_database(stream, stored)
 }
 
 /// Makes a stream's fatal error retryable if its slot is lost. The preflight then holds a position
@@ -61,6 +60,7 @@ pub(super) struct SlotRecovery<'p> {
     pub(super) status: &'p ConnectorStatus,
     pub(super) gaps: &'p Gaps,
     pub(super) stream: &'p StreamFacts,
+    pub(super) stored: &'p Stored,
     pub(super) related: &'p FirstStartFacts,
     pub(super) slot_use: SlotUse,
 }
@@ -102,7 +102,7 @@ impl SlotRecovery<'_> {
 
     /// Returns whether this database has had a recovery slot, from which the connector has not resumed.
     pub(super) fn was_held(&self) -> bool {
-        self.gaps.has_held_position() && !is_copied_database(self.stream, &self.config.source)
+        self.gaps.has_held_position() && !is_copied_database(self.stream, self.stored)
     }
 
     /// Returns whether the settings replace the slot without an operator.
@@ -133,7 +133,7 @@ impl SlotRecovery<'_> {
         if let Some(slot) = &self.stream.slot {
             return Ok(slot.is_in_this_database());
         }
-        if self.slot_use == SlotUse::Unknown && is_copied_database(self.stream, source) {
+        if self.slot_use == SlotUse::Unknown && is_copied_database(self.stream, self.stored) {
             return Ok(false);
         }
 
@@ -176,7 +176,7 @@ impl SlotRecovery<'_> {
     ) -> Result<RecoveryOutcome, SourceError> {
         let slot = &self.config.source.slot;
         let is_lost = self.must_wait(findings) || self.was_held();
-        if !is_lost || self.starts_again() || has_unfinished_start(self.stream, slot) {
+        if !is_lost || self.starts_again() || self.stored.has_unfinished_start() {
             return Ok(RecoveryOutcome::Unchanged);
         }
         self.rename(&slot.holding(), &slot.recovery()).await
@@ -189,8 +189,7 @@ impl SlotRecovery<'_> {
     ) -> Result<RecoveryOutcome, SourceError> {
         let Self { database, gaps, .. } = *self;
         let name = &self.config.source.slot;
-        let follows_loss =
-            gaps.slot_position().is_some() && !has_unfinished_start(self.stream, name);
+        let follows_loss = gaps.slot_position().is_some() && !self.stored.has_unfinished_start();
 
         if let Some(holding) = &self.related.holding_slot
             && follows_loss

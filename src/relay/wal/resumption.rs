@@ -157,10 +157,7 @@ impl GuaranteeStart<'_> {
     /// Returns whether the stored state records exactly-once delivery. If it does, the
     /// producer is told to expect a stored position.
     fn recall_guarantee(&mut self) -> bool {
-        let publication = self.prepared.publication.as_ref();
-        let comment = publication.and_then(|publication| publication.comment.as_deref());
-        let stored = Stored::parse(comment, &self.config.source.slot);
-
+        let stored = &self.prepared.stored;
         if stored.gaps.exactly_once {
             self.producer.expect_position();
         }

@@ -157,14 +157,10 @@ impl<'c> TableWait<'c> {
         database: &dyn SlotSession,
         holding_slot: &mut HoldingSlot<'_>,
     ) -> Result<Option<StillWaiting>, SourceError> {
-        let mut facts = database.facts(&self.config.source).await?;
-        holding_slot
-            .gaps
-            .store()
-            .attach(database, &mut facts.stream)
-            .await?;
+        let facts = database.facts(&self.config.source).await?;
+        let state = holding_slot.gaps.store().read(database).await?;
         let first_start = database.first_start_facts(&self.config.source).await?;
-        holding_slot.recall(&facts.stream);
+        holding_slot.recall(&facts.stream, &state.about(&facts.stream));
 
         let awaited = AwaitedTable::find(&facts, &first_start, self.config);
         if awaited.is_none() {

@@ -15,15 +15,13 @@ pub(crate) async fn is_slot_unread(
     database: &dyn SlotSession,
     source: &SourceOptions,
     stream: &StreamFacts,
+    stored: &Stored,
     owner: &SlotOwner,
 ) -> Result<bool, SourceError> {
     let is_idle = stream.slot.as_ref().is_some_and(|slot| {
         slot.is_in_this_database() && !slot.active && !slot.is_lost() && !slot.needs_conversion()
     });
-    if !is_idle
-        || owner.recorded.is_some()
-        || Stored::from_facts(stream, &source.slot).has_position()
-    {
+    if !is_idle || owner.recorded.is_some() || stored.has_position() {
         return Ok(false);
     }
 
@@ -39,11 +37,13 @@ pub(crate) async fn check_unread_slot(
     database: &dyn SlotSession,
     config: &PostgresSettings,
     stream: &StreamFacts,
+    stored: &Stored,
 ) -> Result<Option<Finding>, SourceError> {
     let source = &config.source;
-    let may_be_newer = stream.publication.as_ref().is_some_and(|publication| {
-        publication.marks(&source.slot) && publication.older_than_slot != Some(true)
-    });
+    let may_be_newer = stream
+        .publication
+        .as_ref()
+        .is_some_and(|publication| stored.is_marked && publication.older_than_slot != Some(true));
     if !may_be_newer {
         return Ok(None);
     }

@@ -240,7 +240,7 @@ slot_session! {
         fn slot_owner(options: &SourceOptions) -> SlotOwner;
         fn recorded_slots() -> Vec<RecordedSlot>;
         fn idle_slots() -> Vec<SlotName>;
-        fn is_slot_younger(options: &SourceOptions, stream: &StreamFacts) -> bool;
+        fn is_slot_younger(options: &SourceOptions) -> bool;
         fn wait_for_free_slot(slot: &SlotName) -> ();
         fn create_named_slot(slot: &SlotName, failover: bool) -> Lsn;
         fn drop_slot(slot: &SlotName) -> ();

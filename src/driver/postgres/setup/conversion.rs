@@ -13,7 +13,7 @@ use crate::relay::wal::findings::conversion::{
     CONVERT_COMMAND, check_unfinished_conversion, unconverted_finding, unusable_copy_finding,
 };
 use crate::relay::wal::findings::{SlotUse, check_slot};
-use crate::relay::{WalStore, check_slot_owner, find_slot_owner};
+use crate::relay::{StoredState, WalStore, check_slot_owner, find_slot_owner};
 use crate::source::postgres::{
     Database, SlotFacts, SourceError, SourceOptions, StreamFacts, create_conversion_copy,
     replace_with_conversion_copy,
@@ -42,15 +42,16 @@ impl SlotConversion<'_> {
             .map_err(interrupted)?;
         admit(check_slot_owner(&owner, config), self.output).map_err(CommandError::Preflight)?;
 
-        let mut stream = database
+        let stream = database
             .facts_for_role(source)
             .await
             .map_err(interrupted)?
             .stream;
-        store
-            .attach(database, &mut stream)
+        let stored = store
+            .read(database)
             .await
-            .map_err(interrupted)?;
+            .map_err(interrupted)?
+            .about(&stream);
         let first_start = database
             .first_start_facts(source)
             .await
@@ -59,7 +60,7 @@ impl SlotConversion<'_> {
         let slot = stream.slot.as_ref();
         let mut copy = first_start.conversion_copy.as_ref();
         if copy.take_if(|copy| copy.is_lost()).is_some() {
-            let refusal = check_unfinished_conversion(&first_start, &stream, config);
+            let refusal = check_unfinished_conversion(&first_start, &stored, config);
             admit(refusal, self.output).map_err(CommandError::Preflight)?;
             database
                 .drop_slot(&name.conversion_copy())
@@ -68,7 +69,7 @@ impl SlotConversion<'_> {
             self.output.notice(&"warning: the server has invalidated the copy of an earlier conversion. If events were lost, `outboxd run FILE` opens a gap.");
         }
         if copy.is_none() && !slot.is_some_and(SlotFacts::needs_conversion) {
-            return self.report_nothing_to_convert(&stream);
+            return self.report_nothing_to_convert(&stream, &stored);
         }
 
         if let Some(holder) = slot.and_then(|slot| slot.holder.as_ref()) {
@@ -83,9 +84,11 @@ impl SlotConversion<'_> {
         let needs_failover = source.failover || slots.any(|slot| slot.failover == Some(true));
         match (slot, copy) {
             (Some(slot), Some(copy)) if !copy.is_covered_by(slot) => {
-                self.admit_rewind(slot, &stream).await?
+                self.admit_rewind(slot, &stream, &stored).await?
             }
-            (Some(slot), _) if slot.needs_conversion() => self.create_copy(slot, &stream).await?,
+            (Some(slot), _) if slot.needs_conversion() => {
+                self.create_copy(slot, &stream, &stored).await?
+            }
             (Some(_), _) => return self.finish(needs_failover).await,
             (None, _) => {}
         }
@@ -96,7 +99,11 @@ impl SlotConversion<'_> {
         self.finish(needs_failover).await
     }
 
-    fn report_nothing_to_convert(&self, stream: &StreamFacts) -> Result<(), CommandError> {
+    fn report_nothing_to_convert(
+        &self,
+        stream: &StreamFacts,
+        stored: &StoredState,
+    ) -> Result<(), CommandError> {
         let name = &self.config.source.slot;
         if stream.slot.is_none() {
             return Err(CommandError::Preflight(format!(
@@ -104,7 +111,7 @@ impl SlotConversion<'_> {
             )));
         }
 
-        let mut findings = check_slot(stream, self.config, SlotUse::Unknown);
+        let mut findings = check_slot(stream, stored, self.config, SlotUse::Unknown);
         findings.retain(|finding| finding.mend.is_some());
         admit(findings, self.output).map_err(CommandError::Preflight)?;
 
@@ -119,11 +126,12 @@ impl SlotConversion<'_> {
         &self,
         slot: &SlotFacts,
         stream: &StreamFacts,
+        stored: &StoredState,
     ) -> Result<(), CommandError> {
         let name = &self.config.source.slot;
         self.drop_covered_copy().await?;
 
-        match self.try_slot(name, stream).await {
+        match self.try_slot(name, stream, stored).await {
             Convertibility::Ready => {}
             obstacle => return Err(self.refuse(slot, stream, &obstacle)),
         }
@@ -139,6 +147,7 @@ impl SlotConversion<'_> {
         &self,
         slot: &SlotFacts,
         stream: &StreamFacts,
+        stored: &StoredState,
     ) -> Result<(), CommandError> {
         let name = &self.config.source.slot;
         if self.config.transactions.is_some() {
@@ -149,7 +158,7 @@ impl SlotConversion<'_> {
             )));
         }
 
-        match self.try_slot(&name.conversion_copy(), stream).await {
+        match self.try_slot(&name.conversion_copy(), stream, stored).await {
             // The copy was tried when it was made, and may have taken the last free slot.
             Convertibility::Ready
             | Convertibility::NoFreeSlot
@@ -170,10 +179,15 @@ impl SlotConversion<'_> {
         Ok(())
     }
 
-    async fn try_slot(&self, name: &SlotName, stream: &StreamFacts) -> Convertibility {
+    async fn try_slot(
+        &self,
+        name: &SlotName,
+        stream: &StreamFacts,
+        stored: &StoredState,
+    ) -> Convertibility {
         let mut options = self.options.clone();
         options.slot = name.clone();
-        Convertibility::find(self.database, &options, stream, self.config).await
+        Convertibility::find(self.database, &options, stream, stored, self.config).await
     }
 
     fn refuse(

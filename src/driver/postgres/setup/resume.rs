@@ -7,7 +7,7 @@ use crate::model::finding::Severity;
 use crate::relay::wal::findings::conversion::check_unfinished_conversion;
 use crate::relay::wal::findings::{SlotUse, check_recovery_slot_left, check_slot};
 use crate::relay::wal::{release_recovery_slot, replace_lost_slot};
-use crate::relay::{WalStore, check_slot_owner, find_slot_owner};
+use crate::relay::{StoredState, WalStore, check_slot_owner, find_slot_owner};
 use crate::source::postgres::{
     Database, FirstStartFacts, SlotFacts, SnapshotMode, SourceError, SourceOptions, StreamFacts,
 };
@@ -28,12 +28,13 @@ pub(super) async fn resume(
     };
 
     let store = WalStore::for_setup(config);
-    let mut stream = database.stream_facts(options).await.map_err(failed)?;
-    let state = store.attach(database, &mut stream).await.map_err(failed)?;
+    let stream = database.stream_facts(options).await.map_err(failed)?;
+    let state = store.read(database).await.map_err(failed)?;
+    let stored = state.about(&stream);
     let related = database.first_start_facts(options).await.map_err(failed)?;
     let owner = find_slot_owner(database, &store).await.map_err(failed)?;
     let mut conflicts = Vec::from_iter(check_slot_owner(&owner, config));
-    conflicts.extend(check_unfinished_conversion(&related, &stream, config));
+    conflicts.extend(check_unfinished_conversion(&related, &stored, config));
     admit(conflicts, output).map_err(CommandError::Preflight)?;
 
     let recovery = related.recovery_slot.as_ref();
@@ -49,7 +50,7 @@ pub(super) async fn resume(
         return Ok(());
     }
 
-    if let Some(reason) = find_refusal(&stream, &related, config) {
+    if let Some(reason) = find_refusal(&stream, &stored, &related, config) {
         let reason = state
             .wait()
             .map_or(reason, |unavailable| unavailable.to_string());
@@ -73,6 +74,7 @@ pub(super) async fn resume(
 /// Returns the reason why a slot without a position must not be replaced, if there is one.
 fn find_refusal(
     stream: &StreamFacts,
+    stored: &StoredState,
     related: &FirstStartFacts,
     config: &PostgresSettings,
 ) -> Option<String> {
@@ -87,12 +89,9 @@ fn find_refusal(
     }
 
     // The slot's existence would cancel a snapshot that is due (rule R16).
-    let findings = check_slot(stream, config, SlotUse::Unknown);
+    let findings = check_slot(stream, stored, config, SlotUse::Unknown);
     let is_lost = related.recovery_slot.is_some()
-        || stream
-            .publication
-            .iter()
-            .any(|publication| publication.slot_record(name).is_some())
+        || stored.has_position()
         || findings
             .iter()
             .any(|finding| finding.severity == Severity::Error);

@@ -6,13 +6,15 @@
 
 use postgres_protocol::escape::escape_literal;
 
+use super::statements::RowFacts;
 use super::step::{SetupStep, as_owner, extract_statement, notice, step};
 use crate::config::PostgresSettings;
 use crate::model::TableName;
+use crate::relay::StoredState;
 use crate::relay::WalStore;
 use crate::relay::check_older_rows;
 use crate::relay::wal::findings::conversion::unconverted_slot;
-use crate::relay::wal::{FormerSlots, has_unfinished_start, is_slot_unread};
+use crate::relay::wal::{FormerSlots, is_slot_unread};
 use crate::source::postgres::{
     Database, Facts, SlotOwner, SnapshotMode, SourceError, quoted, slot_mark, slot_marking,
     wrap_in_do_block,
@@ -22,13 +24,18 @@ const SLOT_SQL: &str = include_str!("../../../../sql/slot.sql");
 
 /// Returns whether only `run` may create the slot: it has begun a first start, it must continue from
 /// a former slot, or an initial snapshot is due and may have rows to send.
-pub(super) async fn is_left_to_run(database: &Database, facts: &Facts, store: &WalStore) -> bool {
+pub(super) async fn is_left_to_run(
+    database: &Database,
+    facts: &Facts,
+    stored: &StoredState,
+    store: &WalStore,
+) -> bool {
     let config = store.config();
     if facts.stream.slot.is_some() {
         return false;
     }
     // If the holding slot is lost, `run` has to store a gap.
-    if has_unfinished_start(&facts.stream, &config.source.slot) {
+    if stored.has_unfinished_start() {
         return true;
     }
     let holding_slot = config.source.slot.holding();
@@ -40,7 +47,7 @@ pub(super) async fn is_left_to_run(database: &Database, facts: &Facts, store: &W
         return true;
     }
     let former_slots = FormerSlots::find_for_start(database, store, &facts.stream).await;
-    if !former_slots.is_ok_and(|slots| !slots.has_predecessor(&facts.stream, &config.source)) {
+    if !former_slots.is_ok_and(|slots| !slots.has_predecessor(&facts.stream, stored)) {
         return true;
     }
     if config.source.snapshot == SnapshotMode::NoData {
@@ -59,11 +66,12 @@ pub(super) async fn is_left_to_run(database: &Database, facts: &Facts, store: &W
 pub(super) async fn describe_unread_slot(
     database: &Database,
     facts: &Facts,
+    stored: &StoredState,
     owner: &SlotOwner,
     config: &PostgresSettings,
 ) -> Result<Vec<SetupStep>, SourceError> {
     let mut notices = Vec::new();
-    if !is_slot_unread(database, &config.source, &facts.stream, owner).await? {
+    if !is_slot_unread(database, &config.source, &facts.stream, stored, owner).await? {
         return Ok(notices);
     }
 
@@ -87,11 +95,11 @@ pub(super) async fn describe_unread_slot(
 pub(super) fn plan_steps(
     facts: Option<&Facts>,
     tables: &[&TableName],
-    is_left_to_run: bool,
+    rows: &RowFacts,
     config: &PostgresSettings,
 ) -> Vec<SetupStep> {
     let name = &config.source.slot;
-    if is_left_to_run {
+    if rows.is_snapshot_due {
         return vec![notice(format!(
             "Replication slot {name} will be created by `outboxd run`, which continues from the connector's \
              former slot, if there is one, or else first sends the existing rows (snapshot.mode). Rows deleted \
@@ -105,8 +113,6 @@ pub(super) fn plan_steps(
         ))];
     }
     let exists = facts.is_some_and(|facts| facts.stream.slot.is_some());
-    let publication_facts = facts.and_then(|facts| facts.stream.publication.as_ref());
-    let is_marked = publication_facts.is_some_and(|facts| facts.marks(name));
     let mut slot = step(
         format!("replication slot {name}"),
         (!exists).then(|| create_slot_sql(facts, config)),
@@ -122,7 +128,7 @@ pub(super) fn plan_steps(
     }
     let marker_step = step(
         format!("the marker of slot {name}"),
-        (!is_marked).then(|| as_owner(&slot_marking(&config.source), facts, config)),
+        (!rows.stored.is_marked).then(|| as_owner(&slot_marking(&config.source), facts, config)),
     );
     vec![slot, marker_step]
 }

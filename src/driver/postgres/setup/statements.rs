@@ -12,6 +12,7 @@ use crate::config::PostgresSettings;
 use crate::driver::setup::{ColumnTypes, event_columns};
 use crate::model::finding::Severity;
 use crate::model::{PublicationName, TableName};
+use crate::relay::StoredState;
 use crate::relay::findings::SlotUse;
 use crate::relay::wal::findings::conversion::unconverted_slot;
 use crate::relay::wal::findings::{
@@ -38,6 +39,7 @@ pub(super) struct RowFacts {
     pub(super) deletable: Vec<TableName>,
     /// Whether the connector has a store for its state without a new publication.
     pub(super) has_store: bool,
+    pub(super) stored: StoredState,
 }
 
 /// Returns the setup steps in execution order.
@@ -55,7 +57,7 @@ pub(super) fn plan_steps(
 ) -> Result<Vec<SetupStep>, String> {
     // A slot that has to be converted needs the publication first.
     if let Some(facts) = facts.filter(|facts| unconverted_slot(&facts.stream).is_none()) {
-        let error = check_slot(&facts.stream, config, SlotUse::Unknown)
+        let error = check_slot(&facts.stream, &rows.stored, config, SlotUse::Unknown)
             .into_iter()
             .find(|finding| finding.severity == Severity::Error);
         if let Some(error) = error {
@@ -92,12 +94,7 @@ pub(super) fn plan_steps(
         config,
     ));
     let names: Vec<&TableName> = tables.iter().map(|(name, _)| name).collect();
-    steps.extend(slot::plan_steps(
-        facts,
-        &names,
-        rows.is_snapshot_due,
-        config,
-    ));
+    steps.extend(slot::plan_steps(facts, &names, rows, config));
     Ok(steps)
 }
 

@@ -53,11 +53,12 @@ pub(super) async fn list(config: &PostgresSettings) -> Result<GapList, Failure> 
 pub(super) async fn forecast(config: &PostgresSettings) -> Result<GapForecast, Failure> {
     let database = Database::connect(&config.source).await?;
     let store = WalStore::for_command(config);
-    let mut stream = database.stream_facts(&config.source).await?;
-    if let Some(unavailable) = store.attach(&database, &mut stream).await?.wait() {
+    let stream = database.stream_facts(&config.source).await?;
+    let state = store.read(&database).await?;
+    if let Some(unavailable) = state.wait() {
         return Err(unavailable.into());
     }
-    GapForecast::of_wal(&database, &store, &stream).await
+    GapForecast::of_wal(&database, &store, &stream, &state.about(&stream)).await
 }
 
 pub(super) async fn audit(

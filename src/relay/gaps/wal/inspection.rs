@@ -9,10 +9,15 @@ use crate::source::postgres::{OutboxFacts, SourceOptions, StreamFacts};
 
 impl Gaps {
     /// Records the result of an inspection: which tables are outboxes, and which bypass the stream.
-    pub(in crate::relay) fn set_facts(&self, stream: &StreamFacts, mut excluded: Vec<Exclusion>) {
+    pub(in crate::relay) fn set_facts(
+        &self,
+        stream: &StreamFacts,
+        stored: &Stored,
+        mut excluded: Vec<Exclusion>,
+    ) {
         let has_slot = stream.slot.as_ref().is_some_and(|slot| !slot.is_lost());
         *self.0.retains_wal.lock() = Some(has_slot);
-        let stored = Stored::from_facts(stream, &self.source().slot).gaps;
+        let stored = &stored.gaps;
         let is_pending = |gap: &Gap| gap.has_backfill(BackfillState::Pending);
         if stored.open.iter().any(is_pending) || excluded.iter().any(|it| it.is_publishable) {
             self.0.needs_backfill.store(true, Ordering::Relaxed);

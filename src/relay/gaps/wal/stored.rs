@@ -23,8 +23,8 @@ use super::first_start::FirstStartNote;
 use crate::model::{ConnectorIdentity, Operations, SlotName};
 use crate::relay::gaps::ledger::{GapBoundary, GapLedger, KnownTables};
 use crate::source::postgres::{
-    PublicationFacts, PublicationFingerprint, SlotRecord, SourceOptions, StreamFacts,
-    owner_record_prefix, slot_mark,
+    PublicationFacts, PublicationFingerprint, SlotRecord, SourceOptions, owner_record_prefix,
+    slot_mark,
 };
 
 /// Everything that is stored about one slot.
@@ -33,7 +33,7 @@ pub(crate) struct Stored {
     pub(super) record: Option<SlotRecord>,
     pub(crate) gaps: CommentGaps,
     /// Whether the slot is known to have existed.
-    pub(in crate::relay) is_marked: bool,
+    pub(crate) is_marked: bool,
     pub(in crate::relay) owner: Option<ConnectorIdentity>,
     pub(super) origin: Origin,
 }
@@ -200,18 +200,17 @@ impl Stored {
         stored
     }
 
-    /// Returns the state that has been [attached](super::WalStore::attach) to the facts.
-    pub(crate) fn from_facts(stream: &StreamFacts, slot: &SlotName) -> Self {
-        let publication = stream.publication.as_ref();
-        Self::parse(publication.and_then(|it| it.comment.as_deref()), slot)
-    }
-
-    pub(in crate::relay) const fn has_position(&self) -> bool {
+    pub(crate) const fn has_position(&self) -> bool {
         self.record.is_some()
     }
 
     pub(in crate::relay) const fn has_checkpoint(&self) -> bool {
         self.gaps.checkpoint.is_some()
+    }
+
+    /// Returns whether a first start has begun, and has yet to reach its first checkpoint.
+    pub(crate) const fn has_unfinished_start(&self) -> bool {
+        self.gaps.first_start.is_some()
     }
 
     /// Returns whether the recorded position is that of a recovery slot.

@@ -146,28 +146,17 @@ impl WalStore {
         Ok(self.state(&comments, self.0.is_command))
     }
 
-    /// [Reads](Self::read) the state, and [attaches](State::attach_to) it to the facts.
-    pub(crate) async fn attach(
-        &self,
-        database: &dyn SlotSession,
-        stream: &mut StreamFacts,
-    ) -> Result<State, SourceError> {
-        let state = self.read(database).await?;
-        state.attach_to(stream, self.slot());
-        Ok(state)
-    }
-
     /// Returns the current state, for which it may have to wait for the brokers.
     pub(crate) async fn refresh(&self, database: &dyn SlotSession) -> Result<State, SourceError> {
         self.refresh_within(database, None).await
     }
 
-    /// Attaches the current state for a preflight. Without a usable slot, the preflight has a position
+    /// Returns the current state for a preflight. Without a usable slot, the preflight has a position
     /// to hold first, and only its next attempt waits for slow brokers.
-    pub(in crate::relay) async fn attach_for_start(
+    pub(in crate::relay) async fn refresh_for_start(
         &self,
         database: &dyn SlotSession,
-        stream: &mut StreamFacts,
+        stream: &StreamFacts,
     ) -> Result<State, SourceError> {
         let has_slot = stream.slot.as_ref().is_some_and(|slot| !slot.is_lost());
         let is_new = stream.slot.is_none() && stream.publication.is_none();
@@ -186,7 +175,6 @@ impl WalStore {
 
         let has_given_up = is_hurried && !state.is_known();
         self.0.was_hurried.store(has_given_up, Ordering::Relaxed);
-        state.attach_to(stream, self.slot());
         Ok(state)
     }
 

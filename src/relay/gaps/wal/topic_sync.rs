@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{Gaps, Occasion};
+use super::{Gaps, Occasion, Stored};
 use crate::clock;
 use crate::model::{ErrorChain, scale_check_interval};
 use crate::source::postgres::{SlotSession, SourceError, StreamFacts};
@@ -57,9 +57,10 @@ impl Gaps {
         &self,
         database: &dyn SlotSession,
         stream: &StreamFacts,
+        stored: &Stored,
     ) -> Result<(), SourceError> {
         let store = self.store();
-        let is_due = store.should_mark(stream);
+        let is_due = store.should_mark(stream, stored);
         if is_due && !store.is_topic() {
             return store.mark_slot(database).await;
         }

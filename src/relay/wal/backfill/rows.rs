@@ -6,8 +6,7 @@ use crate::relay::delivery::{BrokerWait, DeliveryHealth, Producer};
 use crate::relay::error::{EventError, EventLocation, Failure};
 use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
 use crate::relay::event::{EventSender, translation};
-use crate::relay::gaps::ledger::Gap;
-use crate::relay::gaps::wal::Stored;
+use crate::relay::gaps::ledger::{Gap, KnownTables};
 use crate::relay::recovery_command;
 use crate::relay::wal::first_start::COUNT_LIMIT;
 use crate::relay::wal::row_order::RowOrder;
@@ -43,11 +42,12 @@ impl Backfiller<'_> {
         &self,
         gap: &Gap,
         stream: &StreamFacts,
+        known: &KnownTables,
         mut reader: Box<dyn SlotReader>,
         extent: VisibleRows,
         health: &mut DeliveryHealth<'_>,
     ) -> Result<BackfillOutcome, Failure> {
-        let mut tables = self.select_rows(gap, stream, &*reader).await?;
+        let mut tables = self.select_rows(gap, stream, known, &*reader).await?;
         let mut is_complete = tables.len() == gap.tables.len();
 
         if extent == VisibleRows::All {
@@ -146,6 +146,7 @@ impl Backfiller<'_> {
         &self,
         gap: &Gap,
         stream: &StreamFacts,
+        known: &KnownTables,
         reader: &dyn SlotReader,
     ) -> Result<Vec<(Table, RowSelection)>, Failure> {
         let (source, router) = (&self.config.source, &self.config.router);
@@ -156,7 +157,6 @@ impl Backfiller<'_> {
             .since
             .xid
             .filter(|_| source.snapshot == SnapshotMode::NoData);
-        let stored = Stored::from_facts(stream, &source.slot).gaps;
         let mut tables = Vec::new();
         for outbox in outboxes {
             let (table, name) = (outbox.to_table(), &outbox.table.name);
@@ -190,7 +190,7 @@ impl Backfiller<'_> {
                         self.report_history(&table, restored.count, &rows);
                         selection.conditions.push(restored.others);
                     }
-                    None if stored.known_tables().is_some_and(|it| it.contains(name)) => {
+                    None if known.contains(name) => {
                         tracing::warn!(
                             "{name} has replaced a streamed table, and may contain copies of its rows. They are \
                              not sent, but audited in gap {}.",

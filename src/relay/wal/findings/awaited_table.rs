@@ -192,6 +192,7 @@ mod tests {
 
             let findings = check_start(
                 &self.facts,
+                &samples::stored(&self.facts.stream),
                 &self.first_start,
                 &self.config,
                 SlotUse::Unknown,

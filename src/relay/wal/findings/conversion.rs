@@ -33,14 +33,13 @@ pub(crate) fn unconverted_finding(slot: &SlotFacts, name: &SlotName) -> Finding 
 /// Reports a conversion that has begun. Its copy may be the only slot that has some events.
 pub(crate) fn check_unfinished_conversion(
     first_start: &FirstStartFacts,
-    stream: &StreamFacts,
+    stored: &Stored,
     config: &PostgresSettings,
 ) -> Option<Finding> {
     let copy = first_start.conversion_copy.as_ref()?;
     if copy.is_lost() {
         // With its position on record, this is a lost slot like any other.
-        let is_recorded = Stored::from_facts(stream, &config.source.slot).has_position();
-        return (!is_recorded)
+        return (!stored.has_position())
             .then(|| unusable_copy_finding("the server has invalidated it", config));
     }
 

@@ -12,16 +12,19 @@ use crate::source::postgres::{
 
 /// Returns whether the stored state describes other tables of the same names. Unlike a restore, a
 /// failover or `pg_upgrade` keeps their OIDs.
-pub(crate) fn is_copied_database(stream: &StreamFacts, source: &SourceOptions) -> bool {
-    let stored = Stored::from_facts(stream, &source.slot).gaps;
-    stored.known_tables().is_some_and(|known| {
+pub(crate) fn is_copied_database(stream: &StreamFacts, stored: &Stored) -> bool {
+    stored.gaps.known_tables().is_some_and(|known| {
         let mut tables = stream.tables.iter().map(|outbox| &outbox.table);
         tables.any(|table| known.origin(table.id, &table.name) == OutboxOrigin::Replaced)
     })
 }
 
 /// Reports the missing slot of a copied database.
-pub(super) fn check_copy(stream: &StreamFacts, source: &SourceOptions) -> Option<Finding> {
+pub(super) fn check_copy(
+    stream: &StreamFacts,
+    stored: &Stored,
+    source: &SourceOptions,
+) -> Option<Finding> {
     let message = format!(
         "Replication slot {} is missing, although it was in use (according to the comment on publication {}). This \
          database appears to have been built from a dump, which copies that comment but not the slot. If it replaces \
@@ -29,7 +32,7 @@ pub(super) fn check_copy(stream: &StreamFacts, source: &SourceOptions) -> Option
          rows of the outbox, if there are any.",
         source.slot, source.publication
     );
-    is_copied_database(stream, source).then(|| Finding::error(message, sql(restart_sql(source))))
+    is_copied_database(stream, stored).then(|| Finding::error(message, sql(restart_sql(source))))
 }
 
 /// Returns the statement that creates the slot. If the tables have never had a row, there is nothing

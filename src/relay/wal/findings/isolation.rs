@@ -9,7 +9,7 @@ use super::{other_tables, publication, published, table};
 use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, Problem};
-use crate::relay::gaps::wal::Exclusion;
+use crate::relay::gaps::wal::{Exclusion, Stored};
 use crate::source::postgres::{OutboxFacts, StreamFacts};
 
 /// What an error affects.
@@ -64,9 +64,10 @@ fn check_streamed(
 /// Returns the outboxes whose events do not reach the stream.
 pub(in crate::relay) fn exclusions(
     stream: &StreamFacts,
+    stored: &Stored,
     config: &PostgresSettings,
 ) -> Vec<Exclusion> {
-    let new_outboxes = NewOutboxes::find(stream, config);
+    let new_outboxes = NewOutboxes::find(stream, stored, config);
     let exclusions = stream.tables.iter().filter_map(|outbox| {
         Some(Exclusion {
             problem: check_streamed(outbox, stream, config).first()?.to_string(),
@@ -82,11 +83,12 @@ pub(in crate::relay) fn exclusions(
 pub(super) fn isolate(
     mut findings: ScopedFindings,
     stream: &StreamFacts,
+    stored: &Stored,
     config: &PostgresSettings,
 ) -> Isolated {
     let has_error = findings.0.iter().any(|(_, finding)| is_error(finding));
     let usable = match has_error && stream.slot.is_some() {
-        true => usable_outboxes(stream, config),
+        true => usable_outboxes(stream, stored, config),
         false => Vec::new(),
     };
     let omitted = check_omitted_operations(stream, &config.source);
@@ -114,8 +116,12 @@ pub(super) fn isolate(
     }
 }
 
-fn usable_outboxes<'s>(stream: &'s StreamFacts, config: &PostgresSettings) -> Vec<&'s OutboxFacts> {
-    let new_outboxes = NewOutboxes::find(stream, config);
+fn usable_outboxes<'s>(
+    stream: &'s StreamFacts,
+    stored: &Stored,
+    config: &PostgresSettings,
+) -> Vec<&'s OutboxFacts> {
+    let new_outboxes = NewOutboxes::find(stream, stored, config);
     let is_usable = |outbox: &&OutboxFacts| {
         let mut findings = table::check_outbox(outbox, stream, config);
         findings.extend(published::findings(outbox, stream, config));

@@ -22,14 +22,17 @@ use crate::source::postgres::{
 pub(in crate::relay::wal) struct NewOutboxes(HashSet<RelationId>);
 
 impl NewOutboxes {
-    pub(in crate::relay::wal) fn find(stream: &StreamFacts, config: &PostgresSettings) -> Self {
+    pub(in crate::relay::wal) fn find(
+        stream: &StreamFacts,
+        stored: &Stored,
+        config: &PostgresSettings,
+    ) -> Self {
         let source = &config.source;
         let publication = stream.publication.as_ref().filter(|publication| {
             source.autocreate == PublicationAutocreate::Filtered
                 && stream.slot.is_some()
                 && accepts_tables(publication)
         });
-        let stored = Stored::from_facts(stream, &source.slot);
         let (Some(publication), Some(known)) = (publication, stored.gaps.known_tables()) else {
             return Self::default();
         };

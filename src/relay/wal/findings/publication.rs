@@ -8,6 +8,7 @@ use super::published;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Operations, advice};
+use crate::relay::gaps::wal::Stored;
 use crate::relay::recovery_command;
 use crate::relay::wal::findings::slot_use::sql_with_recovery_hint;
 use crate::source::postgres::{
@@ -21,7 +22,11 @@ fn missed_events_advice(config: &PostgresSettings) -> String {
 }
 
 /// Checks that the publication publishes the inserts of every outbox (rule R8).
-pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> ScopedFindings {
+pub(super) fn findings(
+    stream: &StreamFacts,
+    stored: &Stored,
+    config: &PostgresSettings,
+) -> ScopedFindings {
     let source = &config.source;
     let mut findings = ScopedFindings::default();
     let check_published = |outbox| published::findings(outbox, stream, config);
@@ -55,7 +60,7 @@ pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> Scope
         ErrorScope::Connector,
         check_omitted_operations(stream, source),
     );
-    let new_outboxes = NewOutboxes::find(stream, config);
+    let new_outboxes = NewOutboxes::find(stream, stored, config);
     for outbox in &stream.tables {
         match new_outboxes.contains(outbox) {
             true => findings.add(ErrorScope::Connector, [new_table_finding(outbox, source)]),
@@ -66,8 +71,8 @@ pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> Scope
         }
         findings.add(ErrorScope::BlockedOutbox, check_published(outbox));
     }
-    // If the publication's comment records the slot, the publication predates the slot.
-    if publication.older_than_slot == Some(false) && !publication.marks(&source.slot) {
+    // The slot's marker says that the publication predates it.
+    if publication.older_than_slot == Some(false) && !stored.is_marked {
         findings.add(ErrorScope::Connector, [newer_than_slot_finding(source)]);
     }
     if findings.0.is_empty() {
@@ -222,7 +227,7 @@ mod tests {
         let mut facts = samples::facts();
         let mut config = samples::config();
         change(&mut facts.stream, &mut config.source);
-        findings(&facts.stream, &config).into_findings()
+        findings(&facts.stream, &samples::stored(&facts.stream), &config).into_findings()
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::path::Path;
 use crate::config::{self, PostgresSettings};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Column, Lsn, RelationId, SlotName, TableName, TypeOid};
+use crate::relay::gaps::wal::Stored;
 use crate::source::postgres::{
     CapturedTable, Facts, OutboxColumn, OutboxFacts, PublicationFacts, PublishedTable, RoleFacts,
     RowSecurity, ServerFacts, SlotFacts, StreamFacts, TableFacts, slot_mark,
@@ -97,6 +98,15 @@ pub(crate) fn facts() -> Facts {
             unmatched: Vec::new(),
         },
     }
+}
+
+/// Returns the state that the publication's comment has.
+pub(crate) fn stored(stream: &StreamFacts) -> Stored {
+    let comment = stream
+        .publication
+        .as_ref()
+        .and_then(|it| it.comment.as_deref());
+    Stored::parse(comment, &SlotName::new("claims").unwrap())
 }
 
 fn outbox() -> OutboxFacts {

@@ -11,13 +11,13 @@ use crate::relay::gaps::wal::Stored;
 use crate::relay::recovery_command;
 use crate::relay::wal::findings::SlotUse;
 use crate::source::postgres::{
-    APPLICATION_NAME, PublicationFacts, SlotFacts, SnapshotMode, SourceOptions, StreamFacts,
-    slot_creation_sql,
+    APPLICATION_NAME, SlotFacts, SnapshotMode, SourceOptions, StreamFacts, slot_creation_sql,
 };
 
 /// Reports every state in which the slot is unusable, or soon will be (rule R8).
 pub(super) fn findings(
     stream: &StreamFacts,
+    stored: &Stored,
     config: &PostgresSettings,
     slot_use: SlotUse,
 ) -> Vec<Finding> {
@@ -25,7 +25,7 @@ pub(super) fn findings(
     let name = &source.slot;
     let Some(slot) = &stream.slot else {
         return vec![
-            missing_slot_finding(stream, config, slot_use).with_cause(Cause::PositionLost),
+            missing_slot_finding(stream, stored, config, slot_use).with_cause(Cause::PositionLost),
         ];
     };
     if slot.needs_conversion() {
@@ -48,15 +48,15 @@ pub(super) fn findings(
 
 fn missing_slot_finding(
     stream: &StreamFacts,
+    stored: &Stored,
     config: &PostgresSettings,
     slot_use: SlotUse,
 ) -> Finding {
     let source = &config.source;
     let (name, publication) = (&source.slot, &source.publication);
-    let has_mark = |facts: &PublicationFacts| facts.marks(name);
-    let is_marked = stream.publication.as_ref().is_some_and(has_mark);
+    let is_marked = stored.is_marked;
     if slot_use == SlotUse::Unknown && (!is_marked || source.drop_on_stop) {
-        if !source.drop_on_stop && Stored::from_facts(stream, name).has_checkpoint() {
+        if !source.drop_on_stop && stored.has_checkpoint() {
             return Finding::warning(
                 format!(
                     "Replication slot {name} is missing, although it has been read. `run` will create it as on a first start (snapshot.mode), and open a gap."
@@ -71,9 +71,7 @@ fn missing_slot_finding(
         ));
     }
     let evidence = match is_marked {
-        true if Stored::from_facts(stream, name).is_apart() => {
-            "according to the connector's stored state".to_owned()
-        }
+        true if stored.is_apart() => "according to the connector's stored state".to_owned(),
         true => format!("according to the comment on publication {publication}"),
         false => "as this process has seen".to_owned(),
     };
@@ -87,7 +85,9 @@ fn missing_slot_finding(
             advice("`run` will recreate the slot because snapshot.mode=when_needed"),
         );
     }
-    if let Some(finding) = check_copy(stream, source).filter(|_| slot_use == SlotUse::Unknown) {
+    if let Some(finding) =
+        check_copy(stream, stored, source).filter(|_| slot_use == SlotUse::Unknown)
+    {
         return finding;
     }
     Finding::error(
@@ -268,7 +268,12 @@ mod tests {
     fn findings_with(change: impl FnOnce(&mut SlotFacts)) -> Vec<Finding> {
         let mut facts = samples::facts();
         change(facts.stream.slot.as_mut().unwrap());
-        findings(&facts.stream, &samples::config(), SlotUse::Unknown)
+        findings(
+            &facts.stream,
+            &samples::stored(&facts.stream),
+            &samples::config(),
+            SlotUse::Unknown,
+        )
     }
 
     #[test]
@@ -382,7 +387,12 @@ mod tests {
         facts.stream.publication.as_mut().unwrap().comment = None;
         let mut config = samples::config();
         let check = |facts: &Facts, config: &PostgresSettings, slot_use| {
-            findings(&facts.stream, config, slot_use)
+            findings(
+                &facts.stream,
+                &samples::stored(&facts.stream),
+                config,
+                slot_use,
+            )
         };
         assert_single_finding(
             &check(&facts, &config, SlotUse::Unknown),

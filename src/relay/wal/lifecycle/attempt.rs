@@ -132,7 +132,7 @@ impl WalRelay<'_> {
         // These tasks end with the attempt, when their handles are dropped.
         let _heartbeats = start_heartbeats(config, &prepared, &sink)?;
         let mut tasks = (self.start_tasks)();
-        if cluster::is_unrecorded(prepared.publication.as_ref(), config) {
+        if cluster::is_unrecorded(&prepared.stored, config) {
             let server = prepared.server.clone();
             tasks.spawn(cluster::record(self.gaps.clone(), config.clone(), server));
         }

@@ -10,7 +10,7 @@ use crate::model::finding::Finding;
 use crate::model::{Cause, ErrorClass, Problem, advice};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::PreflightError;
-use crate::relay::gaps::wal::Gaps;
+use crate::relay::gaps::wal::{Gaps, Stored};
 use crate::relay::wal::disconnect::StreamObservation;
 use crate::relay::wal::findings::{self, SchemaGuard, SlotUse, WarningLog};
 use crate::relay::wal::former_slots::FormerSlots;
@@ -98,12 +98,13 @@ impl SlotCheck {
                 return Ok(Primary::Moved);
             }
 
-            let mut facts = database
+            let facts = database
                 .recheck_stream_facts(source, slot, &mut self.last_inspection)
                 .await?;
-            self.gaps.store().attach(database, &mut facts).await?;
-            self.report_abandoned_slots(database, &facts).await?;
-            self.check_stream(database, &facts).await?;
+            let stored = self.gaps.store().read(database).await?.about(&facts);
+            self.report_abandoned_slots(database, &facts, &stored)
+                .await?;
+            self.check_stream(database, &facts, &stored).await?;
         }
 
         self.gaps.check(database).await?;
@@ -115,12 +116,14 @@ impl SlotCheck {
         &mut self,
         database: &dyn SlotSession,
         facts: &StreamFacts,
+        stored: &Stored,
     ) -> Result<(), SourceError> {
         let config = &self.config;
         self.gaps
-            .set_facts(facts, findings::exclusions(facts, config));
+            .set_facts(facts, stored, findings::exclusions(facts, stored, config));
 
-        let checked = findings::check_stream_isolated(facts, config, SlotUse::InThisProcess);
+        let checked =
+            findings::check_stream_isolated(facts, stored, config, SlotUse::InThisProcess);
         self.report_table_problems(checked.problems);
         self.warning_log.log_warnings(&checked.findings);
 
@@ -131,7 +134,9 @@ impl SlotCheck {
         self.set_preflight_error(error);
 
         if is_healthy {
-            self.gaps.mark_external_slot(database, facts).await?;
+            self.gaps
+                .mark_external_slot(database, facts, stored)
+                .await?;
         }
         Ok(())
     }
@@ -226,9 +231,10 @@ impl SlotCheck {
         &self,
         database: &dyn SlotSession,
         facts: &StreamFacts,
+        stored: &Stored,
     ) -> Result<(), SourceError> {
         let former_slots = FormerSlots::find(database, self.gaps.store()).await?;
-        let mut abandoned = former_slots.findings(facts, &self.config.source);
+        let mut abandoned = former_slots.findings(facts, stored, &self.config.source);
         abandoned.retain(|finding| finding.cause == Some(Cause::SlotAbandoned));
 
         let details = abandoned.iter().map(Finding::to_string).collect();

@@ -575,7 +575,7 @@ impl SlotSession for CatalogSession {
         Ok(None)
     }
 
-    async fn is_slot_younger(&self, _: &SourceOptions, _: &StreamFacts) -> Result<bool> {
+    async fn is_slot_younger(&self, _: &SourceOptions) -> Result<bool> {
         Ok(false)
     }
 

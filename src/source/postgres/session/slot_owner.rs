@@ -10,9 +10,7 @@ use postgres_protocol::escape::escape_literal;
 use super::identity;
 use super::publication::{publication_lock_sql, wrap_in_do_block};
 use crate::model::{ConnectorIdentity, PublicationName, SlotName};
-use crate::source::postgres::{
-    APPLICATION_NAME, Database, PublicationFacts, SourceError, SourceOptions,
-};
+use crate::source::postgres::{APPLICATION_NAME, Database, SourceError, SourceOptions};
 
 /// What the database shows about a slot's connector. It is empty if the slot does not exist.
 #[derive(Debug, Default)]
@@ -54,14 +52,6 @@ pub(crate) fn recorded_owners(comment: &str) -> Vec<(SlotName, ConnectorIdentity
         .split([';', '\n'])
         .filter_map(parse_record)
         .collect()
-}
-
-impl PublicationFacts {
-    /// Returns whether the comment has a connector on record for this slot.
-    pub(crate) fn records_owner(&self, slot: &SlotName) -> bool {
-        let comment = self.comment.as_deref().unwrap_or_default();
-        comment.contains(&owner_record_prefix(slot))
-    }
 }
 
 /// Returns the statement that records a slot's connector in the publication's comment.

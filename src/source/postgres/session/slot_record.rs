@@ -11,9 +11,7 @@ use crate::source::postgres::session::publication::{
     execute_publication_change, ignore_deferrable_error, publication_lock_sql, wrap_in_do_block,
 };
 use crate::source::postgres::stream::pgoutput::Xid;
-use crate::source::postgres::{
-    Database, PublicationFacts, SourceError, SourceOptions, StreamFacts,
-};
+use crate::source::postgres::{Database, PublicationFacts, SourceError, SourceOptions};
 
 /// A slot's position, stored next to the slot marker in the publication's comment. If the slot is
 /// ahead of the record but has not been read in the meantime, it was advanced or recreated.
@@ -151,18 +149,13 @@ WHERE s.slot_name = $1 AND NOT s.active AND p.pubname = $2"
 }
 
 impl Database {
-    /// Returns whether the slot appears to be newer than its marker, and has never been read.
+    /// Returns whether the slot appears to be newer than its marker, which must exist, and has never
+    /// been read.
     pub(crate) async fn is_slot_younger(
         &self,
         options: &SourceOptions,
-        stream: &StreamFacts,
     ) -> Result<bool, SourceError> {
         const OPERATION: &str = "checking whether the replication slot was recreated";
-        let publication = stream.publication.as_ref();
-        if !publication.is_some_and(|publication| publication.marks(&options.slot)) {
-            return Ok(false);
-        }
-
         let slot = options.slot.as_str();
         let publication = options.publication.as_str();
         let row = self

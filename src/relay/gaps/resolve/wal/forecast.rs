@@ -11,7 +11,7 @@ use crate::model::{Cause, GapPeriod, GapState, advice};
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{Gap, routing_hash};
 use crate::relay::gaps::resolve::outcome::GapOutcome;
-use crate::relay::gaps::wal::{Gaps, WalStore};
+use crate::relay::gaps::wal::{Gaps, Stored, WalStore};
 use crate::relay::wal::findings::exclusions;
 use crate::relay::wal::{FormerPublication, FormerSlots};
 use crate::source::postgres::{Database, SourceError, StreamFacts};
@@ -46,15 +46,16 @@ impl GapForecast {
         database: &Database,
         store: &WalStore,
         stream: &StreamFacts,
+        stored: &Stored,
     ) -> Result<Self, Failure> {
         let config = store.config();
         let detection = Gaps::detached(store);
-        detection.set_facts(stream, exclusions(stream, config));
+        detection.set_facts(stream, stored, exclusions(stream, stored, config));
         let gaps = Box::pin(detection.rehearse_start(database)).await?;
 
-        let bypass = find_bypass(stream, config, &detection);
+        let bypass = find_bypass(stream, stored, config, &detection);
         let mut expected = Vec::from_iter(bypass.map(ExpectedGap::ongoing));
-        if !gaps.is_empty() && Box::pin(has_newer_state(database, store, stream)).await? {
+        if !gaps.is_empty() && Box::pin(has_newer_state(database, store, stream, stored)).await? {
             expected.push(ExpectedGap::undetermined(
                 "it will first take over the state of the former slot or publication",
             ));
@@ -73,7 +74,12 @@ impl GapForecast {
 
 /// Returns why events bypass the slot now, unless a gap says so. A start is refused meanwhile, and
 /// judges the period only once it has ended.
-fn find_bypass(stream: &StreamFacts, config: &PostgresSettings, gaps: &Gaps) -> Option<String> {
+fn find_bypass(
+    stream: &StreamFacts,
+    stored: &Stored,
+    config: &PostgresSettings,
+    gaps: &Gaps,
+) -> Option<String> {
     // Another plug-in needs no publication.
     let slot = stream
         .slot
@@ -84,7 +90,7 @@ fn find_bypass(stream: &StreamFacts, config: &PostgresSettings, gaps: &Gaps) -> 
         None => "does not exist",
         Some(publication) if !publication.inserts => "does not publish inserts",
         Some(_) => {
-            let mut excluded = exclusions(stream, config).into_iter();
+            let mut excluded = exclusions(stream, stored, config).into_iter();
             // A running relay publishes a new outbox within seconds, and sends its rows.
             let lasting = excluded.find(|exclusion| {
                 !(exclusion.is_publishable && slot.active || gaps.has_ongoing_gap(&exclusion.table))
@@ -100,10 +106,11 @@ async fn has_newer_state(
     database: &Database,
     store: &WalStore,
     stream: &StreamFacts,
+    stored: &Stored,
 ) -> Result<bool, SourceError> {
     let slots = FormerSlots::find_for_start(database, store, stream).await?;
-    Ok(slots.has_predecessor(stream, &store.config().source)
-        || FormerPublication::find(database, store, stream)
+    Ok(slots.has_predecessor(stream, stored)
+        || FormerPublication::find(database, store, stream, stored)
             .await?
             .is_some())
 }

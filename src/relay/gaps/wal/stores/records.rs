@@ -3,6 +3,7 @@
 use super::WalStore;
 use super::merge::merge;
 use crate::model::PublicationName;
+use crate::relay::gaps::wal::Stored;
 use crate::source::postgres::{
     RecordedSlot, SlotRecord, SlotSession, SourceError, SourceOptions, StreamFacts,
     ignore_deferrable_error, recorded_owners,
@@ -43,11 +44,11 @@ impl WalStore {
 
     /// Returns whether to mark a slot that another tool has created. The marker also asserts that the
     /// publication predates the slot.
-    pub(in crate::relay) fn should_mark(&self, stream: &StreamFacts) -> bool {
+    pub(in crate::relay) fn should_mark(&self, stream: &StreamFacts, stored: &Stored) -> bool {
         let mut publication = stream.publication.iter();
         self.can_store()
-            && publication
-                .any(|facts| facts.older_than_slot == Some(true) && !facts.marks(self.slot()))
+            && !stored.is_marked
+            && publication.any(|facts| facts.older_than_slot == Some(true))
     }
 
     /// Records the slot's connector, unless the store refuses that or is locked.

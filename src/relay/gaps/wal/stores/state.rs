@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::model::finding::Finding;
-use crate::model::{Cause, PublicationName, SlotName, advice, sql};
+use crate::model::{Cause, PublicationName, advice, sql};
 use crate::relay::gaps::wal::Stored;
 use crate::source::postgres::{SourceOptions, StreamFacts, state_publication_sql};
 
@@ -58,19 +58,18 @@ impl State {
         matches!(self.access, Access::Writable | Access::NoStore)
     }
 
-    /// Puts the state where findings look for it: into the facts about the publication's comment.
-    pub(crate) fn attach_to(&self, stream: &mut StreamFacts, slot: &SlotName) {
-        let Some(publication) = &mut stream.publication else {
-            return;
-        };
+    /// Returns the state as far as it applies to the database with these facts. One that lacks the
+    /// publication is new.
+    pub(crate) fn about(&self, stream: &StreamFacts) -> Stored {
+        if stream.publication.is_none() {
+            return Stored::default();
+        }
 
         // The topic outlives a database that is rebuilt, so its marker does not hold back a new slot.
         // Its checkpoint opens a gap instead.
         let mut stored = self.stored.clone();
         stored.is_marked &= stream.slot.is_some() || self.is_marked_in_database;
-
-        let comment = publication.comment.as_deref().unwrap_or_default();
-        publication.comment = Some(stored.write_into(comment, slot));
+        stored
     }
 
     /// Says why gaps are not stored, or cannot be listed.
