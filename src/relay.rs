@@ -90,7 +90,7 @@ pub use supervisor::ProcessMode;
 pub(crate) use supervisor::RunContext;
 pub(crate) use wal::PendingEvent;
 pub use wal::SkipRequest;
-pub(crate) use wal::{Handover, Rollback, check_slot_owner, find_slot_owner, streamed_tables};
+pub(crate) use wal::{Handover, Rollback, find_slot_owner, streamed_tables};
 
 // Aliases for names from earlier releases.
 #[doc(hidden)]

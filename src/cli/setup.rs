@@ -35,8 +35,9 @@ pub(super) struct SetupArgs {
     /// pgoutput. Refuses if that would lose an event. If it is interrupted, run it again.
     #[arg(long, requires = "apply", conflicts_with = "take_over")]
     convert_slot: bool,
-    /// Only replace a lost replication slot, so that delivery resumes from the position that outboxd
-    /// has held since. If it is interrupted, run it again.
+    /// Replace a lost replication slot, so that delivery resumes from the position that outboxd has
+    /// held since. In a database that was built from a dump, also run the other steps. If it is
+    /// interrupted, run it again.
     #[arg(long, requires = "apply", conflicts_with_all = ["take_over", "convert_slot"])]
     resume: bool,
 }

@@ -14,12 +14,14 @@ use crate::model::TopicName;
 use crate::ops::ConnectorStatus;
 use crate::relay::StoredState;
 use crate::relay::findings::SlotUse;
+use crate::relay::wal::findings::Checklist;
 use crate::relay::{
     Audit, EventError, EventSearch, LogHistory, MissingEvent, PeekedEvent, PeekedRecord,
     PlannedTable, ProcessMode, Replay, Selection, SkipRequest, Stop, Whereabouts, changes, cleanup,
     wal,
 };
 use crate::source::changes::SourcePosition;
+use crate::source::postgres::FirstStartFacts;
 use crate::source::postgres::NetworkServer;
 use crate::source::postgres::{Database, Facts, SourceError, StreamFacts};
 use crate::source::sqlserver::{LogPosition, ResumePoint};
@@ -125,23 +127,23 @@ pub async fn check_cleanup(
 /// Checks the server, role, slot, publication and tables.
 pub fn check_database(facts: &Facts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
     let stored = read_comment(&facts.stream, config);
-    convert(wal::findings::check_database(
-        facts,
-        &stored,
-        &config.into(),
-        slot_use,
-    ))
+    let config = config.into();
+    let checklist = Checklist::strict(facts, &stored, &FirstStartFacts::default(), &config);
+    let of_slot = wal::findings::check_slot(&facts.stream, &stored, &config, slot_use);
+
+    let mut findings = checklist.around(of_slot);
+    findings.extend(wal::findings::check_role_exists(facts, &config));
+    convert(findings)
 }
 
 /// Checks the slot, publication and tables.
 pub fn check_stream(stream: &StreamFacts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
     let stored = read_comment(stream, config);
-    convert(wal::findings::check_stream(
-        stream,
-        &stored,
-        &config.into(),
-        slot_use,
-    ))
+    let of_outboxes = wal::findings::check_outboxes(stream, &stored, &config.into());
+
+    let mut findings = check_slot(stream, config, slot_use);
+    findings.extend(convert(of_outboxes));
+    findings
 }
 
 /// Checks the slot.

@@ -30,8 +30,6 @@ pub(crate) struct Finding {
 /// The findings that a command picks out from the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FindingSubject {
-    /// The slot has to be converted to pgoutput. `check` adds the next step.
-    UnconvertedSlot,
     /// A polled table's columns, indexes or engine. MySQL's setup script includes the fix.
     TableDefinition,
     /// The server does not limit a slot's WAL. `run` logs that at every start, and so only briefly.
@@ -155,11 +153,6 @@ impl Finding {
     /// Returns whether `run` would refuse to start, or would wait.
     pub(crate) fn is_failure(&self) -> bool {
         self.severity >= Severity::Wait
-    }
-
-    /// Returns whether `run` would fail because the position in the log is lost.
-    pub(crate) fn is_lost_position(&self) -> bool {
-        self.is_failure() && self.cause == Some(Cause::PositionLost)
     }
 
     /// Makes `check` omit the finding if it reports a failure; see [`Finding::may_be_consequence`].

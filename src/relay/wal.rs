@@ -9,9 +9,10 @@
 //! - `upstream` paces the reads from the socket, and schedules the status updates.
 //! - `events` extracts the event from a message, and `relations` applies a table's schema.
 //!
-//! Before a stream starts:
+//! The connector's life:
 //!
-//! - `prepare` runs the preflight, with the checks in `findings`, and `standby` waits for a slot in use.
+//! - `survey` observes its `situation`, with the checks in `findings`, and `plan` decides the next step.
+//! - `prepare` takes the steps before each stream, and `standby` waits for a slot in use.
 //! - `slot_guard` keeps a connector away from another one's slot, and `cluster` recognises the same
 //!   brokers at another address.
 //! - `first_start` creates the publication and the slot. Until the slot exists, `holding_slot` keeps
@@ -58,6 +59,7 @@ mod live_stream;
 mod monitor;
 pub(super) mod partition_topics;
 mod peek;
+mod plan;
 mod prepare;
 mod publication_start;
 mod recovery_slot;
@@ -65,31 +67,33 @@ mod relations;
 mod resumption;
 pub(super) mod row_order;
 mod shutdown_summary;
+mod situation;
 mod skip;
 mod skip_state;
 mod slot_guard;
 mod snapshot;
 mod standby;
 mod standby_lag;
+mod survey;
 mod table_wait;
 mod unread_slot;
 mod upstream;
 mod wal_loop;
 
 pub(crate) use adopt::{Adoption, Handover, Rollback};
-pub(crate) use conversion::{Convertibility, check_external_slot};
+pub(crate) use conversion::{Convertibility, decode_external_slot, external_slot_finding};
 pub(crate) use coverage::streamed_tables;
-pub(crate) use former_publication::FormerPublication;
-pub(crate) use former_slots::FormerSlots;
 pub(super) use lifecycle::WalRelay;
 pub(crate) use peek::PendingEvent;
 pub(crate) use peek::follow::follow;
 pub(crate) use peek::peek;
 pub(super) use peek::peek_copy;
-pub(crate) use recovery_slot::{has_held_position, release_recovery_slot, replace_lost_slot};
+pub(crate) use plan::{Conversion, Move, Outcome, Refusal, ResumeRefusal, Trial};
+pub(crate) use recovery_slot::apply_move;
+pub(crate) use situation::Slot;
 pub(crate) use skip::skip;
 pub(crate) use skip_state::SkipChoice;
 pub use skip_state::SkipRequest;
-pub(crate) use slot_guard::{check_slot_owner, find_slot_owner};
+pub(crate) use slot_guard::find_slot_owner;
 pub(crate) use standby_lag::check_standby_lag;
-pub(crate) use unread_slot::{check_unread_slot, is_slot_unread};
+pub(crate) use survey::Survey;

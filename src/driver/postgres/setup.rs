@@ -19,14 +19,12 @@ use self::step::{SetupStep, StepKind};
 use crate::config::PostgresSettings;
 use crate::driver::setup::{admit, check_new_table, sql_comment};
 use crate::driver::{CommandError, Output, SetupRequest};
-use crate::relay::wal::findings::conversion::{check_unfinished_conversion, unconverted_slot};
-use crate::relay::{
-    Failure, StorePlace, StoredState, WalStore, check_slot_owner, find_slot_owner,
-    with_blocker_reports,
-};
+use crate::model::finding::Finding;
+use crate::relay::wal::{Slot, Survey, Trial};
+use crate::relay::{Failure, StorePlace, WalStore, with_blocker_reports};
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{
-    Backend, Database, Facts, Password, SlotFacts, SourceError, SourceOptions, password_verifier,
+    Backend, Database, Password, SourceError, SourceOptions, password_verifier,
 };
 
 /// Interval between attempts to acquire a setup lock.
@@ -183,7 +181,32 @@ impl Setup<'_> {
 
     pub(super) async fn resume(&self) -> Result<(), CommandError> {
         let (database, options) = self.connect_for_slot("--resume").await?;
-        resume::resume(&database, &options, self.config, self.output).await
+        let survey = survey(&database, self.config)
+            .await
+            .map_err(CommandError::failed)?;
+        resume::resume(&database, &options, &survey, self.output).await?;
+        if !survey.situation.is_new_copy() && survey.facts.role.is_some() {
+            return Ok(());
+        }
+
+        // A dump has no roles, often has no privileges, and names the original's connector.
+        database
+            .release_claim()
+            .await
+            .map_err(CommandError::failed)?;
+        let request = SetupRequest {
+            login_url: self.request.login_url.clone(),
+            takes_over: true,
+            ..*self.request
+        };
+        Box::pin(
+            Setup {
+                request: &request,
+                ..*self
+            }
+            .apply(),
+        )
+        .await
     }
 
     pub(super) async fn convert_slot(&self) -> Result<(), CommandError> {
@@ -191,7 +214,9 @@ impl Setup<'_> {
         let conversion = SlotConversion {
             database: &database,
             options: &options,
-            config: self.config,
+            survey: &survey(&database, self.config)
+                .await
+                .map_err(conversion::interrupted)?,
             output: self.output,
         };
         Box::pin(conversion.run()).await
@@ -247,39 +272,7 @@ impl Setup<'_> {
         let plan_future = async {
             let database = self.connect(&options).await?;
             let steps = match &config.polling {
-                None => {
-                    let facts = database.facts_for_role(&config.source).await?;
-                    let store = WalStore::for_setup(config);
-                    let state = store.read(&database).await?;
-                    let stored = state.about(&facts.stream);
-                    if let Some(unavailable) = state.wait() {
-                        output.notice(&format_args!("warning: {}", unavailable.what));
-                    }
-                    let rows = inspect_rows(&database, &facts, &stored, &store).await?;
-                    let owner = find_slot_owner(&database, &store).await?;
-                    let is_taken_over = self.request.takes_over && owner.reader_pid.is_none();
-                    let difference = check_slot_owner(&owner, config).filter(|_| !is_taken_over);
-                    let first_start = database.first_start_facts(&config.source).await?;
-                    let is_lost = !facts.stream.slot.iter().any(SlotFacts::has_position);
-                    if is_lost && first_start.recovery_slot.is_some() {
-                        output.notice(&"warning: the replication slot was lost; to resume delivery, run `outboxd setup FILE --apply --resume`");
-                    }
-                    let unfinished = check_unfinished_conversion(&first_start, &stored, config);
-                    let notices = Box::pin(slot::describe_unread_slot(
-                        &database, &facts, &stored, &owner, config,
-                    ))
-                    .await?;
-                    admit(difference.into_iter().chain(unfinished), output).and_then(|()| {
-                        let mut steps = plan_steps(Some(&facts), &rows, config)?;
-                        if unconverted_slot(&facts.stream).is_none() && !rows.is_snapshot_due {
-                            steps.extend(owner::plan_owner_step(&owner, &facts, &store));
-                        }
-                        if state.is_known() {
-                            steps.extend(notices);
-                        }
-                        Ok(steps)
-                    })
-                }
+                None => Box::pin(self.plan_for_slot(&database)).await?,
                 Some(polling) => {
                     let facts = PollSetupState::inspect(&database, config, polling, output).await?;
                     facts.and_then(|facts| polled::plan_steps(Some(&facts), config, polling))
@@ -295,6 +288,60 @@ impl Setup<'_> {
             })
     }
 
+    async fn plan_for_slot(
+        &self,
+        database: &Database,
+    ) -> Result<Result<Vec<SetupStep>, String>, SourceError> {
+        let Self { config, output, .. } = *self;
+        let mut survey = survey(database, config).await?;
+        // The other trials log in with the connector's role, which may not exist yet.
+        for trial in [
+            Trial::Predecessor,
+            Trial::FormerPublication,
+            Trial::FirstRead,
+        ] {
+            survey.try_or_note(database, trial).await;
+        }
+        let Survey {
+            situation,
+            facts,
+            state,
+            owner,
+            ..
+        } = &survey;
+
+        let warnings = state.wait().into_iter().chain(survey.publication_finding());
+        for warning in warnings {
+            output.notice(&format_args!("warning: {}", warning.what));
+        }
+        if situation.slots.recovery.exists() && !situation.slots.configured.has_position() {
+            output.notice(&"warning: the replication slot was lost; to resume delivery, run `outboxd setup FILE --apply --resume`");
+        }
+
+        let is_taken_over = self.request.takes_over && owner.reader_pid.is_none();
+        let difference = survey.owner_finding().filter(|_| !is_taken_over);
+        if let Err(refusal) = admit(
+            difference.into_iter().chain(survey.conversion_finding()),
+            output,
+        ) {
+            return Ok(Err(refusal));
+        }
+        if situation.is_slot_lost() || situation.slots.configured == Slot::Foreign {
+            let reasons = Vec::from_iter(survey.slot_findings().iter().map(Finding::to_string));
+            return Ok(Err(reasons.join(". Also: ")));
+        }
+
+        let rows = inspect_rows(database, &survey).await?;
+        let notices = Box::pin(slot::describe_unread_slot(database, &survey)).await;
+        Ok(plan_steps(Some(facts), &rows, config).map(|mut steps| {
+            if !situation.needs_conversion && !rows.is_snapshot_due {
+                steps.extend(owner::plan_owner_step(owner, facts, &survey.store));
+            }
+            steps.extend(notices);
+            steps
+        }))
+    }
+
     fn connection_options(&self) -> Result<SourceOptions, String> {
         let source = &self.config.source;
         let Some(url) = &self.request.login_url else {
@@ -307,12 +354,14 @@ impl Setup<'_> {
     }
 }
 
-async fn inspect_rows(
-    database: &Database,
-    facts: &Facts,
-    stored: &StoredState,
-    store: &WalStore,
-) -> Result<RowFacts, SourceError> {
+/// Surveys the connector, with the privileges of its role instead of the session's.
+async fn survey(database: &Database, config: &PostgresSettings) -> Result<Survey, SourceError> {
+    let facts = database.facts_for_role(&config.source).await?;
+    Survey::for_command(database, &WalStore::for_setup(config), facts).await
+}
+
+async fn inspect_rows(database: &Database, survey: &Survey) -> Result<RowFacts, SourceError> {
+    let Survey { facts, store, .. } = survey;
     let config = store.config();
     let mut deletable = Vec::new();
     if config.capture.cleanup_after.is_some() && facts.role.is_some() {
@@ -329,9 +378,9 @@ async fn inspect_rows(
     };
     Ok(RowFacts {
         has_store,
-        is_snapshot_due: slot::is_left_to_run(database, facts, stored, store).await,
+        is_snapshot_due: slot::is_left_to_run(database, survey).await,
         deletable,
-        stored: stored.clone(),
+        is_marked: survey.stored.is_marked,
     })
 }
 

@@ -5,22 +5,21 @@ use std::fmt::Display;
 
 use crate::config::PostgresSettings;
 use crate::driver::Output;
-use crate::model::finding::{Finding, FindingSubject, Severity};
-use crate::model::{SourceTopics, TopicName, advice};
+use crate::model::finding::Finding;
+use crate::model::{SourceTopics, TopicName};
 use crate::relay::cleanup::check_cleanup;
-use crate::relay::findings::{SlotUse, TopicSample};
-use crate::relay::wal::findings::conversion::check_unfinished_conversion;
-use crate::relay::wal::findings::existing_rows_warning;
+use crate::relay::findings::TopicSample;
+use crate::relay::wal::findings::conversion::{unconverted_finding, unconverted_slot};
+use crate::relay::wal::findings::{cannot_tell, existing_rows_warning};
 use crate::relay::wal::{
-    Convertibility, FormerPublication, FormerSlots, check_external_slot, check_standby_lag,
+    Convertibility, Survey, check_standby_lag, decode_external_slot, external_slot_finding,
 };
 use crate::relay::{
-    ExpectedGap, Failure, GapForecast, GapList, StoredState, WalStore, check_older_rows,
-    check_slot_owner, find_slot_owner, inspect_server, wal,
+    ExpectedGap, Failure, GapForecast, GapList, WalStore, check_older_rows, inspect_server,
 };
 use crate::source::postgres::findings::{diagnose_login, diagnose_replication_login};
 use crate::source::postgres::{
-    Database, Facts, OutboxFacts, SlotOwner, SnapshotMode, StreamFacts, try_replication_login,
+    Database, Facts, OutboxFacts, SnapshotMode, StreamFacts, try_replication_login,
 };
 
 /// Returns the database findings and what the tables show about the topics.
@@ -33,90 +32,29 @@ pub(super) async fn check_database(
     let inspection = async {
         let database = Database::connect(source).await?;
         let facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
-        let state = store.read(&database).await?;
-        let owner = find_slot_owner(&database, &store).await?;
-        let first_start = database.first_start_facts(source).await?;
-        Ok((database, facts, first_start, owner, state))
+        let survey = Survey::for_command(&database, &store, facts).await?;
+        Ok((database, survey))
     };
-    let (database, facts, first_start, owner, state) = match inspection.await {
+    let (database, mut survey) = match inspection.await {
         Ok(result) => result,
         Err(error) => return (vec![diagnose_login(&error, source)], TopicSample::default()),
     };
-    let stored = state.about(&facts.stream);
-    let mut findings = Vec::from_iter(check_slot_owner(&owner, config));
-    if findings.iter().any(|it| it.severity == Severity::Error) {
-        // The fixes of other findings would alter the other connector's publication.
-        return (findings, TopicSample::default());
+    let outcome = survey.rehearse(&database).await;
+    if let Some(refusal) = survey.exclusive_finding(outcome) {
+        return (vec![refusal], TopicSample::default());
     }
-    if let Some(unfinished) = check_unfinished_conversion(&first_start, &stored, config) {
-        // The other findings would take a missing slot for a first start or a loss.
-        return (vec![unfinished], TopicSample::default());
-    }
-    let former = FormerPublication::find(&database, &store, &facts.stream, &stored).await;
-    match former.map(|former| former?.check(&facts.stream, source)) {
-        // Their fixes would give up the events that only the former publication has.
-        Ok(Some(refusal)) => return (vec![refusal], TopicSample::default()),
-        result => findings.extend(or_unknown(
-            result,
-            "the slot was read with another publication",
-        )),
-    }
-    findings.extend(wal::findings::check_start(
-        &facts,
-        &stored,
-        &first_start,
-        config,
-        SlotUse::Unknown,
-    ));
-    let slot = facts.stream.slot.as_ref();
-    let recovery_slot = first_start.recovery_slot.as_ref();
-    let was_held = wal::has_held_position(&facts.stream, &stored);
-    wal::findings::add_recovery_slot(&mut findings, slot, recovery_slot, was_held, config);
-    // `run` stops at a slot that has been lost, unless it is told to start again.
-    let is_slot_lost = findings.iter().any(Finding::is_lost_position);
-    Box::pin(add_conversion_step(
-        &mut findings,
-        &database,
-        &facts,
-        &stored,
-        config,
-    ))
-    .await;
-    let external = Box::pin(check_external_slot(
-        &database,
-        &facts.stream,
-        &stored,
-        &first_start,
-        source,
-    ))
-    .await;
-    findings.extend(or_unknown(
-        external,
-        "the publication has the slot's events",
-    ));
-    let former = FormerSlots::find_for_start(&database, &store, &facts.stream).await;
-    let former = former.map(|former| former.findings(&facts.stream, &stored, source));
-    findings.extend(or_unknown(former, "the connector has used another slot"));
-    if state.is_known() {
-        let unread = Box::pin(check_first_read(
-            &database,
-            config,
-            &facts.stream,
-            &stored,
-            &owner,
-        ))
-        .await;
-        findings.extend(or_unknown(unread, "the slot has every row of the outbox"));
-    }
-    let expected = Box::pin(check_expected_gaps(
-        &database,
-        &store,
-        &facts.stream,
-        &stored,
-    ))
-    .await;
+
+    let facts = &survey.facts;
+    let mut findings = Vec::from_iter(survey.owner_finding());
+    let of_slot = Box::pin(check_slot(&database, &survey)).await;
+    findings.extend(survey.findings(survey.strict_checklist(), of_slot));
+    findings.extend(survey.unknown.iter().cloned());
+    findings.extend(Box::pin(check_earlier_events(&database, &survey)).await);
+
+    let expected = Box::pin(check_expected_gaps(&database, &survey)).await;
     findings.extend(or_unknown(expected, "the next start will open a gap"));
-    let gaps = GapList::from_state(config, &state).with_slot_findings(&findings);
+    let is_slot_lost = survey.situation.awaits_resumption();
+    let gaps = GapList::from_state(config, &survey.state).with_lost_slot(is_slot_lost);
     findings.extend(gaps.findings(config));
     let cleanup = check_cleanup(&database, config, &facts.stream).await;
     findings.extend(or_unknown(cleanup, "delivered rows can be deleted"));
@@ -135,10 +73,10 @@ pub(super) async fn check_database(
         findings.push(diagnose_replication_login(&error, source));
     }
     if !is_slot_lost {
-        findings.extend(check_preexisting_rows(&database, &facts, config).await);
+        findings.extend(check_preexisting_rows(&database, facts, config).await);
     }
     let sample = TopicSample {
-        route_values: sample_route_values(&database, &facts, config).await,
+        route_values: sample_route_values(&database, facts, config).await,
         table_topics: table_topics(&facts.stream, config),
     };
     (findings, sample)
@@ -170,60 +108,53 @@ fn table_topics(stream: &StreamFacts, config: &PostgresSettings) -> Vec<TopicNam
     Vec::from_iter(BTreeSet::from_iter(topics))
 }
 
-/// Reports what a slot that nobody has read cannot deliver.
-async fn check_first_read(
-    database: &Database,
-    config: &PostgresSettings,
-    stream: &StreamFacts,
-    stored: &StoredState,
-    owner: &SlotOwner,
-) -> Result<Option<Finding>, Failure> {
-    if !wal::is_slot_unread(database, &config.source, stream, stored, owner).await? {
-        return Ok(None);
+/// Describes the slot. One that has to be converted is tried, so that its finding has the next step.
+async fn check_slot(database: &Database, survey: &Survey) -> Vec<Finding> {
+    let (config, stream) = (survey.config(), &survey.facts.stream);
+    let source = &config.source;
+    let Some(slot) = unconverted_slot(stream) else {
+        return survey.slot_findings();
+    };
+
+    let convertibility =
+        Convertibility::find(database, source, stream, &survey.stored, config).await;
+    let problem = unconverted_finding(slot, &source.slot).what;
+    vec![convertibility.explain(&problem, stream, source)]
+}
+
+/// Reports what another tool's slot cannot deliver. A start leaves these searches to the stream.
+async fn check_earlier_events(database: &Database, survey: &Survey) -> Vec<Finding> {
+    let (config, stream) = (survey.config(), &survey.facts.stream);
+    let Survey {
+        situation, state, ..
+    } = survey;
+    let mut findings = Vec::new();
+
+    if !situation.is_copied_slot && !situation.record.is_marked {
+        let decoding = Box::pin(decode_external_slot(database, stream, &config.source)).await;
+        let finding = decoding.map(|it| external_slot_finding(it, None, &config.source));
+        findings.extend(or_unknown(finding, "the publication has the slot's events"));
     }
-    match wal::check_unread_slot(database, config, stream, stored).await? {
-        None => Box::pin(check_older_rows(database, config, stream)).await,
-        refusal => Ok(refusal),
+
+    let answers = situation.answers;
+    if answers.is_unread && !answers.has_unreadable_changes && state.is_known() {
+        let older_rows = Box::pin(check_older_rows(database, config, stream)).await;
+        findings.extend(or_unknown(
+            older_rows,
+            "the slot has every row of the outbox",
+        ));
     }
+    findings
 }
 
 async fn check_expected_gaps(
     database: &Database,
-    store: &WalStore,
-    stream: &StreamFacts,
-    stored: &StoredState,
+    survey: &Survey,
 ) -> Result<Vec<Finding>, Failure> {
-    let config = store.config();
-    let forecast = GapForecast::of_wal(database, store, stream, stored).await?;
+    let forecast = GapForecast::of_wal(database, survey).await?;
     // A bypass that continues has a finding of its own, with the fix.
     let ended = forecast.expected.iter().filter(|gap| !gap.is_ongoing());
-    let mut findings = Vec::from_iter(ended.map(ExpectedGap::finding));
-
-    if !forecast.has_position
-        && stored.is_marked
-        && database.is_slot_younger(&config.source).await?
-    {
-        findings.extend(wal::findings::younger_slot_warning(stream, config));
-    }
-    Ok(findings)
-}
-
-/// Tries a slot that has to be converted, and puts the result into the finding about it.
-async fn add_conversion_step(
-    findings: &mut [Finding],
-    database: &Database,
-    facts: &Facts,
-    stored: &StoredState,
-    config: &PostgresSettings,
-) {
-    let source = &config.source;
-    for finding in findings {
-        if finding.is_about(FindingSubject::UnconvertedSlot) {
-            let convertibility =
-                Convertibility::find(database, source, &facts.stream, stored, config).await;
-            *finding = convertibility.explain(&finding.what, &facts.stream, source);
-        }
-    }
+    Ok(ended.map(ExpectedGap::finding).collect())
 }
 
 /// Returns the findings of a query or, if it has failed, the question that remains.
@@ -233,10 +164,7 @@ fn or_unknown(
 ) -> Vec<Finding> {
     match result {
         Ok(findings) => Vec::from_iter(findings),
-        Err(error) => vec![Finding::unknown(
-            format!("Cannot tell whether {question}: {error}."),
-            advice("fix the cause, and run outboxd check again"),
-        )],
+        Err(error) => vec![cannot_tell(question, error)],
     }
 }
 

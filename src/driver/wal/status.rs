@@ -9,21 +9,12 @@ use crate::driver::status::{SourceBacklog, Summary, UpgradeCheck, causes_of, ser
 use crate::driver::{CommandError, Output};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, GapView, OldestEvent, Operations, SlotView};
-use crate::relay::findings::SlotUse;
-use crate::relay::wal::findings::conversion::check_unfinished_conversion;
-use crate::relay::wal::findings::{
-    AwaitedTable, add_recovery_slot, check_holding_slot, check_omitted_operations, check_slot,
-};
-use crate::relay::wal::{check_standby_lag, has_held_position};
-use crate::relay::{
-    ExpectedGap, GapForecast, GapList, WalState, WalStore, check_slot_owner, find_slot_owner,
-    inspect_server,
-};
+use crate::relay::wal::findings::check_omitted_operations;
+use crate::relay::wal::{Outcome, Survey, check_standby_lag};
+use crate::relay::{ExpectedGap, GapForecast, GapList, WalStore, inspect_server};
 use crate::source::advisory::Advisory;
 use crate::source::postgres::findings::diagnose_login;
-use crate::source::postgres::{
-    Database, Facts, FirstStartFacts, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError,
-};
+use crate::source::postgres::{Database, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError};
 
 pub(super) async fn summarize(
     config: &PostgresSettings,
@@ -75,11 +66,11 @@ async fn fetch_status(
     let source = &config.source;
     let database = Database::connect(source).await?;
     let facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
-    let store = WalStore::for_command(config);
-    let state = store.read(&database).await?;
-    let stored = state.about(&facts.stream);
+    let mut survey = Survey::for_command(&database, &WalStore::for_command(config), facts).await?;
+    let outcome = survey.rehearse(&database).await;
+    let facts = &survey.facts;
 
-    let mut unchecked = Vec::new();
+    let mut unchecked = survey.unknown.clone();
     let standby_finding = check_standby_lag(&database, &source.slot).await;
     let standby_finding = standby_finding
         .or_unknown("the standbys", &mut unchecked)?
@@ -95,21 +86,16 @@ async fn fetch_status(
         },
     };
 
-    let first_start = database.first_start_facts(source).await?;
-    let recovery_slot = first_start.recovery_slot.as_ref();
-    let mut status = SlotStatus::new(&facts, &state, recovery_slot, pending, oldest, config);
-
-    let forecast = Box::pin(GapForecast::of_wal(
-        &database,
-        &store,
-        &facts.stream,
-        &stored,
-    ))
-    .await;
-    status.add_expected_gaps(match forecast {
+    let expected = match Box::pin(GapForecast::of_wal(&database, &survey)).await {
         Ok(forecast) => forecast.expected,
         Err(error) => vec![ExpectedGap::undetermined(&error.to_string())],
-    });
+    };
+    let has_bypass = expected.iter().any(ExpectedGap::is_ongoing);
+    let mut problems = collect_problems(&survey, outcome, has_bypass);
+    problems.extend(standby_finding);
+
+    let mut status = SlotStatus::new(&survey, problems, pending, oldest);
+    status.add_expected_gaps(expected);
 
     let mut is_claimed = false;
     if !status.exists {
@@ -117,14 +103,8 @@ async fn fetch_status(
         let claimant = claimant.or_unknown("for a running snapshot", &mut unchecked)?;
         is_claimed = claimant.flatten().is_some();
     }
-    status.add_first_start(&facts, &first_start, is_claimed, config);
+    status.add_first_start(&survey, is_claimed);
 
-    let owner = find_slot_owner(&database, &store).await?;
-    let refusal = check_slot_owner(&owner, config).filter(|it| it.severity == Severity::Error);
-    let conversion = check_unfinished_conversion(&first_start, &stored, config);
-    let problems = refusal.iter().chain(&conversion).chain(&standby_finding);
-    status.causes.extend(causes_of(problems.clone()));
-    status.problems.extend(problems.cloned());
     let omitted = check_omitted_operations(&facts.stream, source);
     status
         .causes
@@ -218,14 +198,10 @@ struct RecoverySlotStatus {
 }
 
 impl SlotStatus {
-    fn new(
-        facts: &Facts,
-        state: &WalState,
-        recovery_slot: Option<&SlotFacts>,
-        pending: Pending,
-        oldest: OldestEvent,
-        config: &PostgresSettings,
-    ) -> Self {
+    fn new(survey: &Survey, problems: Vec<Finding>, pending: Pending, oldest: OldestEvent) -> Self {
+        let Survey { facts, state, .. } = survey;
+        let config = survey.config();
+        let recovery_slot = survey.related.recovery_slot.as_ref();
         let empty_slot = SlotFacts::default();
         let slot = facts.stream.slot.as_ref();
         let exists = slot.is_some();
@@ -237,8 +213,8 @@ impl SlotStatus {
             Pending::AtLeast(rows) => (Some(rows), true, None),
             Pending::Unknown(reason) => (None, false, Some(reason)),
         };
-        let problems = collect_problems(facts, state, recovery_slot, config);
-        let gap_list = GapList::from_state(config, state).with_slot_findings(&problems);
+        let is_slot_lost = survey.situation.awaits_resumption();
+        let gap_list = GapList::from_state(config, state).with_lost_slot(is_slot_lost);
         let gaps = gap_list.views(config);
         let unverified = gap_list.unverified_view(config);
         let mut causes = causes_of(&problems);
@@ -312,58 +288,64 @@ impl SlotStatus {
 
     /// Adds the holding slot. It is a problem unless an instance has claimed the first start, or
     /// that only waits for a table.
-    fn add_first_start(
-        &mut self,
-        facts: &Facts,
-        first_start: &FirstStartFacts,
-        is_claimed: bool,
-        config: &PostgresSettings,
-    ) {
+    fn add_first_start(&mut self, survey: &Survey, is_claimed: bool) {
         if is_claimed {
             self.backlog.has_reader = Some(true);
         }
-        let Some(holding_slot) = &first_start.holding_slot else {
+        let Some(holding_slot) = &survey.related.holding_slot else {
             return;
         };
-        let awaited = AwaitedTable::find(facts, first_start, config);
-        let awaited = awaited.filter(|_| !holding_slot.is_lost());
+        let awaited = survey.awaited.as_ref().filter(|_| !holding_slot.is_lost());
 
-        let slot = facts.stream.slot.as_ref();
         if awaited.is_some() {
             self.causes.push(Cause::TableAwaited);
             // An instance that waits holds no claim.
             self.backlog.has_reader = None;
         } else if is_claimed && !holding_slot.is_lost() {
             self.backlog.is_in_snapshot = true;
-        } else if let Some(finding) = check_holding_slot(Some(holding_slot), slot, config) {
+        } else if let Some(finding) = survey.holding_finding() {
             self.causes.extend(finding.cause);
             self.problems.push(finding);
         }
 
         self.holding_slot = Some(HoldingSlotStatus {
-            slot: config.source.slot.holding().to_string(),
+            slot: survey.config().source.slot.holding().to_string(),
             retained_wal_bytes: holding_slot.retained_bytes(),
             awaited_table: awaited.map(|awaited| awaited.describe()),
         });
     }
 }
 
-/// Returns the slot's warnings and errors.
-fn collect_problems(
-    facts: &Facts,
-    state: &WalState,
-    recovery_slot: Option<&SlotFacts>,
-    config: &PostgresSettings,
-) -> Vec<Finding> {
-    let stored = state.about(&facts.stream);
-    let mut findings = check_slot(&facts.stream, &stored, config, SlotUse::Unknown);
-    let slot = facts.stream.slot.as_ref();
-    let was_held = has_held_position(&facts.stream, &stored);
-    add_recovery_slot(&mut findings, slot, recovery_slot, was_held, config);
+/// Returns the slot's warnings, and the reasons for which `run` refuses. If the forecast `has_bypass`, it
+/// already says what is wrong with the publication.
+fn collect_problems(survey: &Survey, outcome: Outcome, has_bypass: bool) -> Vec<Finding> {
+    if let Some(refusal) = survey.exclusive_finding(outcome) {
+        return vec![refusal];
+    }
 
-    findings.retain(|finding| finding.severity > Severity::Ok);
-    findings.extend(state.finding(&config.source).filter(|_| !state.is_known()));
-    findings
+    let Survey {
+        checklist, state, ..
+    } = survey;
+    let mut problems = survey.slot_findings();
+    problems.retain(|finding| finding.severity > Severity::Ok);
+    problems.extend(
+        state
+            .finding(&survey.config().source)
+            .filter(|_| !state.is_known()),
+    );
+
+    // A stream that has begun no longer depends on the server's limits or the role's privileges.
+    let is_read = survey.facts.stream.slot.iter().any(|slot| slot.active);
+    let of_server = checklist.of_server.iter().filter(|_| !is_read);
+    let mut of_outboxes = checklist.of_outboxes.clone();
+    of_outboxes.retain(|finding| !has_bypass || finding.cause != Some(Cause::TableNotCaptured));
+
+    let others = of_server
+        .cloned()
+        .chain(of_outboxes)
+        .chain(survey.trial_findings());
+    problems.extend(others.filter(Finding::is_failure));
+    problems
 }
 
 /// Returns the amount of WAL after the last LSN sent to the consumer or, if the slot is inactive,

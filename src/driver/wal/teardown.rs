@@ -15,6 +15,7 @@ use crate::driver::command::CommandError;
 use crate::driver::postgres::teardown::{Sessions, keep_role};
 use crate::driver::teardown::{Inventory, TeardownRequest};
 use crate::model::SlotName;
+use crate::relay::wal::Survey;
 use crate::relay::{
     ExpectedGap, Failure, GapForecast, GapList, WalState, WalStore, find_slot_owner,
 };
@@ -155,9 +156,14 @@ impl WalSurvey<'_> {
     async fn add_backlog(&mut self, state: &WalState) -> Result<(), Failure> {
         let source = &self.config.source;
         let database = &self.sessions.first;
-        let stream = database.stream_facts(source).await?;
-        let stored = state.about(&stream);
-        match database.slot_backlog(&stream, source).await?.count {
+        let facts = database.facts_for_role(source).await?;
+        let mut survey = Survey::for_command(database, &self.store, facts).await?;
+        survey.rehearse(database).await;
+        match database
+            .slot_backlog(&survey.facts.stream, source)
+            .await?
+            .count
+        {
             Pending::AtLeast(0) => self
                 .inventory
                 .add_unknown_backlog("the slot has too much WAL to search"),
@@ -166,8 +172,7 @@ impl WalSurvey<'_> {
         }
 
         if state.is_known() {
-            let forecast =
-                Box::pin(GapForecast::of_wal(database, &self.store, &stream, &stored)).await?;
+            let forecast = Box::pin(GapForecast::of_wal(database, &survey)).await?;
             if forecast.expected.iter().any(ExpectedGap::is_ongoing) {
                 let sign = "an outbox's events bypass the slot; see `outboxd status FILE`";
                 self.inventory.add_loss(sign.to_owned());

@@ -19,9 +19,10 @@ use crate::relay::changes::PositionSnapshot;
 use crate::relay::error::Failure;
 use crate::relay::event::RecordDecoder;
 use crate::relay::event::ids::{IdHash, IdSet};
+use crate::relay::gaps::wal::WalStore;
 use crate::relay::poll::PolledOutboxes;
 use crate::relay::replay::{Replay, StoredEvents};
-use crate::relay::wal::{PendingEvent, peek_copy};
+use crate::relay::wal::{PendingEvent, Survey, Trial, peek_copy};
 use crate::source::poll::{Backlog, DeadSelection};
 use crate::source::postgres::{Database, SlotCopy};
 use crate::source::table::StoredRow;
@@ -64,12 +65,7 @@ impl<'c> Bookmark<'c> {
         loop {
             let slot = database.slot_facts(&source.slot).await?;
             let Some(slot) = slot.filter(|slot| !slot.is_lost()) else {
-                tracing::warn!(
-                    "Replication slot {} is missing or lost, so no events are pending. Recreate it before you send \
-                     missing events; otherwise the events written in the meantime will be missing too.",
-                    source.slot
-                );
-                return Ok(Self::Passed);
+                return Box::pin(Self::without_slot(&database, config)).await;
             };
             if slot.confirmed_flush_lsn >= Some(end) {
                 return Ok(Self::Passed);
@@ -86,6 +82,27 @@ impl<'c> Bookmark<'c> {
                 Ok(Self::Unknown)
             }
         }
+    }
+
+    async fn without_slot(database: &Database, config: &PostgresSettings) -> Result<Self, Failure> {
+        let slot = &config.source.slot;
+        let facts = database.facts(&config.source).await?;
+        let mut survey =
+            Survey::for_command(database, &WalStore::for_command(config), facts).await?;
+        survey.try_or_note(database, Trial::Predecessor).await;
+
+        if survey.situation.has_events_elsewhere() {
+            tracing::warn!(
+                "Replication slot {slot} is missing or lost, but events may be waiting in another slot of the \
+                 connector. `outboxd check` shows the next step."
+            );
+            return Ok(Self::Unknown);
+        }
+        tracing::warn!(
+            "Replication slot {slot} is missing or lost, so no events are pending. Follow `outboxd check` before you \
+             send missing events; otherwise the events written in the meantime will be missing too."
+        );
+        Ok(Self::Passed)
     }
 
     async fn of_change_log(config: &'c dyn ChangeConfig) -> Result<Self, Failure> {

@@ -4,10 +4,9 @@ mod overlap;
 
 use serde_json::Value;
 
-use super::findings;
-use super::findings::SlotUse;
+use super::findings::check_role_exists;
 use super::peek::peek;
-use super::slot_guard::{check_slot_owner, find_slot_owner};
+use super::survey::Survey;
 use crate::config::PostgresSettings;
 use crate::model::Lsn;
 use crate::model::finding::{Finding, Severity};
@@ -83,16 +82,20 @@ impl Handover {
     pub(crate) async fn inspect(config: &PostgresSettings) -> Result<Self, Failure> {
         let database = Database::connect(&config.source).await?;
         let facts = database.facts(&config.source).await?;
-        let store = WalStore::for_command(config);
-        let stored = store.read(&database).await?.about(&facts.stream);
-        let mut obstacles = findings::check_database(&facts, &stored, config, SlotUse::Unknown);
-        let owner = find_slot_owner(&database, &store).await?;
-        obstacles.extend(check_slot_owner(&owner, config));
+        let mut survey =
+            Survey::for_command(&database, &WalStore::for_command(config), facts).await?;
+        let outcome = survey.rehearse(&database).await;
+
+        let mut obstacles = match survey.exclusive_finding(outcome) {
+            Some(refusal) => vec![refusal],
+            None => survey.findings(survey.strict_checklist(), survey.slot_findings()),
+        };
+        obstacles.extend(check_role_exists(&survey.facts, config));
         obstacles.retain(|finding| finding.severity == Severity::Error);
         let mut handover = Self {
             adoption: Adoption {
                 server: database.server().to_string(),
-                slot: facts.stream.slot,
+                slot: survey.facts.stream.slot,
                 offset: OffsetLookup::None,
                 obstacles,
                 repeats: None,

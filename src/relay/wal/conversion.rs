@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::findings::{SlotUse, check_omitted_operations, check_stream};
+use super::findings::{check_omitted_operations, check_outboxes};
 use super::former_publication::{observe, predates_slot};
 use crate::config::PostgresSettings;
-use crate::model::finding::{Finding, FindingSubject, Severity};
+use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, SlotName, advice, scale_interval};
 use crate::relay::gaps::wal::Stored;
 use crate::relay::offsets::{OffsetLookup, find_debezium_offset};
 use crate::source::postgres::{
-    Database, Decoding, FirstStartFacts, SlotSession, SlotTrial, SnapshotMode, SourceError,
-    SourceOptions, StreamFacts,
+    Database, Decoding, SlotSession, SlotTrial, SnapshotMode, SourceError, SourceOptions,
+    StreamFacts,
 };
 
 pub(super) const TRIAL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -57,12 +57,8 @@ impl Convertibility {
             return Self::Unpublished;
         }
 
-        let other_error = check_stream(stream, stored, config, SlotUse::Unknown)
-            .into_iter()
-            .find(|finding| {
-                finding.severity == Severity::Error
-                    && !finding.is_about(FindingSubject::UnconvertedSlot)
-            });
+        let mut findings = check_outboxes(stream, stored, config).into_iter();
+        let other_error = findings.find(|finding| finding.severity == Severity::Error);
         if let Some(error) = other_error {
             return Self::Blocked(Box::new(error));
         }
@@ -85,21 +81,23 @@ impl Convertibility {
 
         // Another plug-in also yields the operations that the publication has always omitted.
         let has_all_operations = check_omitted_operations(stream, options).is_none();
-        let decoding =
-            if has_all_operations && is_publication_older(database, options, stream).await? {
-                trial.decode(&options.slot, &[]).await?
-            } else {
-                let limit = scale_interval(OPEN_TRANSACTION_WAIT);
-                if let Some(transaction) = trial.wait_for_open_transactions(limit).await? {
-                    return Ok(Self::OpenTransaction(transaction));
-                }
-                trial.decode(&options.slot, &stream.tables).await?
-            };
+        if has_all_operations && is_publication_older(database, options, stream).await? {
+            return Ok(Self::judge(None, trial.decode(&options.slot, &[]).await?));
+        }
 
-        Ok(match decoding {
-            Decoding::Complete => Self::Ready,
-            Decoding::Fails | Decoding::OmitsEvents => Self::Behind,
-        })
+        let limit = scale_interval(OPEN_TRANSACTION_WAIT);
+        let open_transaction = trial.wait_for_open_transactions(limit).await?;
+        let decoding = trial.decode(&options.slot, &stream.tables).await?;
+        Ok(Self::judge(open_transaction, decoding))
+    }
+
+    /// Judges a trial. It says nothing about a transaction from before the publication that was still open.
+    fn judge(open_transaction: Option<String>, decoding: Decoding) -> Self {
+        match (open_transaction, decoding) {
+            (Some(transaction), _) => Self::OpenTransaction(transaction),
+            (None, Decoding::Complete) => Self::Ready,
+            (None, Decoding::Fails | Decoding::OmitsEvents) => Self::Behind,
+        }
     }
 
     /// Judges the rows from before the slot. outboxd takes no snapshot once the slot exists.
@@ -238,26 +236,19 @@ fn convert_command(stream: &StreamFacts) -> &'static str {
     }
 }
 
-/// Tries an idle pgoutput slot that outboxd has not created, such as a copy that was made by hand.
-pub(crate) async fn check_external_slot(
+/// Tries an idle pgoutput slot that outboxd has not created, such as a copy that was made by hand. Any
+/// other slot counts as complete.
+pub(crate) async fn decode_external_slot(
     database: &dyn SlotSession,
     stream: &StreamFacts,
-    stored: &Stored,
-    first_start: &FirstStartFacts,
     source: &SourceOptions,
-) -> Result<Option<Finding>, SourceError> {
+) -> Result<Decoding, SourceError> {
     let (Some(slot), Some(publication)) = (&stream.slot, &stream.publication) else {
-        return Ok(None);
+        return Ok(Decoding::Complete);
     };
-    let original = first_start.original_slot.as_deref();
-    let is_external = original.is_some() || !stored.is_marked;
     let is_readable = slot.is_in_this_database() && !slot.is_lost() && !slot.needs_conversion();
-    if !is_external
-        || !is_readable
-        || slot.active
-        || is_publication_older(database, source, stream).await?
-    {
-        return Ok(None);
+    if !is_readable || slot.active || is_publication_older(database, source, stream).await? {
+        return Ok(Decoding::Complete);
     }
 
     // A row filter leaves out events on purpose, and an unpublished table has its own finding.
@@ -267,11 +258,11 @@ pub(crate) async fn check_external_slot(
     });
 
     let trial = SlotTrial::open(source, database.server(), TRIAL_TIMEOUT).await?;
-    let decoding = limit_trial(Box::pin(trial.decode(&source.slot, &outboxes))).await?;
-    Ok(judge_external_slot(decoding, original, source))
+    limit_trial(Box::pin(trial.decode(&source.slot, &outboxes))).await
 }
 
-fn judge_external_slot(
+/// Explains that trial. `original` is the slot from which the tried one was copied, if that is known.
+pub(crate) fn external_slot_finding(
     decoding: Decoding,
     original: Option<&str>,
     source: &SourceOptions,
@@ -322,4 +313,19 @@ pub(super) async fn limit_trial<T>(
             TRIAL_TIMEOUT.as_secs()
         )))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slot_is_ready_only_if_the_trial_has_seen_every_transaction() {
+        let open = || Some("transaction 7".to_owned());
+        for decoding in [Decoding::Complete, Decoding::Fails, Decoding::OmitsEvents] {
+            let is_ready = |open| Convertibility::judge(open, decoding) == Convertibility::Ready;
+            assert_eq!(is_ready(None), decoding == Decoding::Complete);
+            assert!(!is_ready(open()));
+        }
+    }
 }

@@ -36,7 +36,8 @@ pub(in crate::relay) use isolation::exclusions;
 pub(super) use new_outboxes::NewOutboxes;
 pub(crate) use operations::{check_addable, check_omitted_operations, check_publishable};
 pub(super) use other_tables::describe_ignored_tables;
-pub(crate) use recovery_slot::{add_recovery_slot, check_recovery_slot_left};
+pub(super) use recovery_slot::add_recovery_slot;
+pub(crate) use recovery_slot::check_recovery_slot_left;
 pub(super) use schema_guard::SchemaGuard;
 pub(crate) use server::{check_standbys, check_synchronous_standby_names};
 pub(crate) use slot::existing_rows_warning;
@@ -44,8 +45,11 @@ pub use slot_use::SlotUse;
 pub(super) use warning_log::WarningLog;
 pub(crate) use younger_slot::younger_slot_warning;
 
-use isolation::{ErrorScope, ScopedFindings, isolate};
+use std::fmt::Display;
 
+use isolation::{ScopedFindings, isolate};
+
+use super::situation::Fitness;
 use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, advice};
@@ -57,115 +61,133 @@ pub(crate) fn check_server(server: &ServerFacts) -> Vec<Finding> {
     server::findings(server, None)
 }
 
-/// Like [`check_start`], for a caller that has not looked for a holding slot, and may be connected
-/// as another role.
-pub(crate) fn check_database(
-    facts: &Facts,
-    stored: &Stored,
-    config: &PostgresSettings,
-    slot_use: SlotUse,
-) -> Vec<Finding> {
-    let mut findings = check_start(facts, stored, &FirstStartFacts::default(), config, slot_use);
-    if facts.role.is_none() {
-        findings.push(Finding::error(
+/// The findings about everything but the slots.
+#[derive(Clone)]
+pub(crate) struct Checklist {
+    /// Those about the server and the role, on which only a start depends.
+    pub(crate) of_server: Vec<Finding>,
+    /// Those about the tables and the publication.
+    pub(crate) of_outboxes: Vec<Finding>,
+}
+
+impl Checklist {
+    pub(crate) fn strict(
+        facts: &Facts,
+        stored: &Stored,
+        related: &FirstStartFacts,
+        config: &PostgresSettings,
+    ) -> Self {
+        let of_outboxes = check_outboxes(&facts.stream, stored, config);
+        Self::new(of_outboxes, facts, related, config)
+    }
+
+    /// Like [`Self::strict`], but one outbox's error does not stop the others.
+    pub(super) fn isolated(
+        facts: &Facts,
+        stored: &Stored,
+        related: &FirstStartFacts,
+        config: &PostgresSettings,
+    ) -> Self {
+        let of_outboxes = check_outboxes_isolated(&facts.stream, stored, config).findings;
+        Self::new(of_outboxes, facts, related, config)
+    }
+
+    fn new(
+        mut of_outboxes: Vec<Finding>,
+        facts: &Facts,
+        related: &FirstStartFacts,
+        config: &PostgresSettings,
+    ) -> Self {
+        let awaited = AwaitedTable::find(facts, related, config);
+        if let Some(awaited) = &awaited {
+            awaited.tolerate(&mut of_outboxes);
+        }
+
+        let mut of_server = server::findings(&facts.server, facts.stream.slot.as_ref());
+        if related.holding_slot.is_none() && related.recovery_slot.is_none() {
+            of_server.extend(first_start::findings(
+                facts,
+                &config.source,
+                awaited.is_some(),
+            ));
+        }
+        of_server.extend(role::findings(facts, config));
+        Self {
+            of_server,
+            of_outboxes,
+        }
+    }
+
+    pub(super) fn fitness(&self) -> Fitness {
+        let all = self.of_server.iter().chain(&self.of_outboxes);
+        let failures = Vec::from_iter(all.filter(|finding| finding.is_failure()));
+        if failures.is_empty() {
+            Fitness::Met
+        } else if failures.iter().all(|finding| finding.at_its_place) {
+            Fitness::MetUntilSchemaChange
+        } else {
+            Fitness::Unmet
+        }
+    }
+
+    /// Returns all findings with those about the slots, in the order in which they should be fixed.
+    pub(crate) fn around(self, of_slots: impl IntoIterator<Item = Finding>) -> Vec<Finding> {
+        let findings = self.of_server.into_iter().chain(of_slots);
+        findings.chain(self.of_outboxes).collect()
+    }
+}
+
+/// Reports a role that a session of another one has not found.
+pub(crate) fn check_role_exists(facts: &Facts, config: &PostgresSettings) -> Option<Finding> {
+    facts.role.is_none().then(|| {
+        Finding::error(
             format!(
                 "Role {} does not exist, or cannot be inspected.",
                 config.source.user
             ),
             advice("create the role; `outboxd setup` prints the SQL"),
-        ));
-    }
-    findings
+        )
+    })
 }
 
-/// Runs all database checks.
-pub(crate) fn check_start(
-    facts: &Facts,
-    stored: &Stored,
-    first_start: &FirstStartFacts,
-    config: &PostgresSettings,
-    slot_use: SlotUse,
-) -> Vec<Finding> {
-    let of_stream = check_stream(&facts.stream, stored, config, slot_use);
-    complete(of_stream, facts, first_start, config)
+/// Returns the finding for a question that an error has left open.
+pub(crate) fn cannot_tell(question: &str, error: impl Display) -> Finding {
+    Finding::unknown(
+        format!("Cannot tell whether {question}: {error}."),
+        advice("fix the cause, and run outboxd check again"),
+    )
 }
 
-/// Like [`check_start`], but one outbox's error does not stop the others.
-pub(super) fn check_start_isolated(
-    facts: &Facts,
-    stored: &Stored,
-    first_start: &FirstStartFacts,
-    config: &PostgresSettings,
-    slot_use: SlotUse,
-) -> Vec<Finding> {
-    let of_stream = check_stream_isolated(&facts.stream, stored, config, slot_use).findings;
-    complete(of_stream, facts, first_start, config)
-}
-
-/// Combines the findings about the stream with those that only a start depends on.
-fn complete(
-    mut of_stream: Vec<Finding>,
-    facts: &Facts,
-    first_start: &FirstStartFacts,
-    config: &PostgresSettings,
-) -> Vec<Finding> {
-    let source = &config.source;
-    let slot = facts.stream.slot.as_ref();
-    let holding_slot = first_start.holding_slot.as_ref();
-
-    let awaited = AwaitedTable::find(facts, first_start, config);
-    if let Some(awaited) = &awaited {
-        awaited.tolerate(&mut of_stream);
-    }
-
-    let mut findings = server::findings(&facts.server, slot);
-    if holding_slot.is_none() && first_start.recovery_slot.is_none() {
-        findings.extend(first_start::findings(facts, source, awaited.is_some()));
-    }
-    findings.extend(role::findings(facts, config));
-    findings.extend(check_holding_slot(holding_slot, slot, config));
-    findings.extend(of_stream);
-    findings
-}
-
-/// Checks the slot, publication and tables, which can change while the relay runs (rule R8).
-pub(crate) fn check_stream(
+/// Checks the publication and the tables, which can change while the relay runs (rule R8).
+pub(crate) fn check_outboxes(
     stream: &StreamFacts,
     stored: &Stored,
     config: &PostgresSettings,
-    slot_use: SlotUse,
 ) -> Vec<Finding> {
-    check_stream_scoped(stream, stored, config, slot_use).into_findings()
+    check_outboxes_scoped(stream, stored, config).into_findings()
 }
 
-/// Like [`check_stream`], but one outbox's error does not stop the others.
-pub(super) fn check_stream_isolated(
+/// Like [`check_outboxes`], but one outbox's error does not stop the others.
+pub(super) fn check_outboxes_isolated(
     stream: &StreamFacts,
     stored: &Stored,
     config: &PostgresSettings,
-    slot_use: SlotUse,
 ) -> Isolated {
     isolate(
-        check_stream_scoped(stream, stored, config, slot_use),
+        check_outboxes_scoped(stream, stored, config),
         stream,
         stored,
         config,
     )
 }
 
-fn check_stream_scoped(
+fn check_outboxes_scoped(
     stream: &StreamFacts,
     stored: &Stored,
     config: &PostgresSettings,
-    slot_use: SlotUse,
 ) -> ScopedFindings {
-    let mut findings = ScopedFindings::default();
-    findings.add(
-        ErrorScope::Connector,
-        check_slot(stream, stored, config, slot_use),
-    );
     // Listed in the order in which they should be fixed.
-    findings.0.extend(table::findings(stream, config).0);
+    let mut findings = table::findings(stream, config);
     findings.0.extend(other_tables::findings(stream, config).0);
 
     let mut of_publication = publication::findings(stream, stored, config).0;

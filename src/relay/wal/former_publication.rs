@@ -12,15 +12,16 @@ use crate::source::postgres::{
     StreamFacts, ignore_deferrable_error, publication_creation,
 };
 
-pub(crate) struct FormerPublication {
+pub(super) struct FormerPublication {
     record: RecordedSlot,
+    pub(super) stored: Stored,
     /// Whether the new publication is shown to have every waiting event. `None` leaves that to gap detection.
     is_covered: Option<bool>,
 }
 
 impl FormerPublication {
     /// Returns the publication with which the slot was last read, unless that is the configured one.
-    pub(crate) async fn find(
+    pub(super) async fn find(
         database: &dyn SlotSession,
         store: &WalStore,
         stream: &StreamFacts,
@@ -65,17 +66,21 @@ impl FormerPublication {
                 }
             }
         };
-        Ok(Some(Self { record, is_covered }))
+        Ok(Some(Self {
+            record,
+            stored: latest,
+            is_covered,
+        }))
     }
 
-    /// Returns the refusal of a publication that may lack waiting events.
-    pub(crate) fn check(&self, stream: &StreamFacts, source: &SourceOptions) -> Option<Finding> {
-        if self.is_covered != Some(false) {
-            return None;
-        }
+    /// Returns whether the configured publication may lack waiting events.
+    pub(super) fn is_needed(&self) -> bool {
+        self.is_covered == Some(false)
+    }
 
+    pub(super) fn refusal(&self, stream: &StreamFacts, source: &SourceOptions) -> Finding {
         if let Some(refusal) = check_publishable(stream, source) {
-            return Some(refusal.with_cause(Cause::TableNotCaptured));
+            return refusal.with_cause(Cause::TableNotCaptured);
         }
 
         let old = &self.record.publication;
@@ -95,7 +100,7 @@ impl FormerPublication {
                 publication_creation(source, &stream.tables)
             )),
         };
-        Some(Finding::error(message, fix).with_cause(Cause::TableNotCaptured))
+        Finding::error(message, fix).with_cause(Cause::TableNotCaptured)
     }
 
     /// Moves the slot's gaps and known outboxes to the configured publication.
@@ -110,7 +115,7 @@ impl FormerPublication {
         let current = current.filter(|_| self.is_covered == Some(true));
 
         // Without a fingerprint, gap detection judges the publication by its age.
-        let mut state = Stored::parse(Some(&self.record.comment), &source.slot);
+        let mut state = self.stored.clone();
         state.set_fingerprint(current.map(|publication| publication.fingerprint));
         let update = store.update(database, |stored| stored.inherit(&state));
         ignore_deferrable_error(update.await.map(drop))

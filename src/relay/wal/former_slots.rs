@@ -4,6 +4,7 @@
 //! one, together with its gaps and its known outboxes. The old slot is reported, and never dropped.
 
 use super::failover::apply_failover;
+use super::situation::Predecessor;
 use super::slot_guard::recognise_destination;
 use crate::model::finding::Finding;
 use crate::model::{Cause, Lsn, SlotName, advice, format_size, sql};
@@ -28,7 +29,8 @@ struct FormerSlot {
     is_similar: bool,
 }
 
-pub(crate) struct FormerSlots {
+#[derive(Default)]
+pub(super) struct FormerSlots {
     recorded: Vec<FormerSlot>,
     /// The other slots that have neither a reader nor a record.
     unrecorded: Vec<SlotName>,
@@ -93,7 +95,7 @@ impl FormerSlot {
 
 impl FormerSlots {
     /// Finds the other slots that the connector may have used.
-    pub(crate) async fn find(
+    pub(super) async fn find(
         database: &dyn SlotSession,
         store: &WalStore,
     ) -> Result<Self, SourceError> {
@@ -101,7 +103,7 @@ impl FormerSlots {
     }
 
     /// Like [`Self::find`], but asks the brokers whether another address leads to them too.
-    pub(crate) async fn find_for_start(
+    pub(super) async fn find_for_start(
         database: &dyn SlotSession,
         store: &WalStore,
         stream: &StreamFacts,
@@ -190,13 +192,21 @@ impl FormerSlots {
         })
     }
 
-    /// Returns whether `run` has to create the configured slot from a former one.
-    pub(crate) fn has_predecessor(&self, stream: &StreamFacts, own: &Stored) -> bool {
-        self.predecessor(stream, own).is_some()
+    pub(super) fn judge_predecessor(&self, stream: &StreamFacts, own: &Stored) -> Predecessor {
+        match self.predecessor(stream, own) {
+            None => Predecessor::None,
+            Some(former) if former.facts().is_some_and(SlotFacts::is_lost) => Predecessor::Lost,
+            Some(_) => Predecessor::Usable,
+        }
+    }
+
+    /// Returns the state that the configured slot will take over, if any.
+    pub(super) fn inherited_state(&self, stream: &StreamFacts, own: &Stored) -> Option<&Stored> {
+        self.predecessor(stream, own).map(|former| &former.stored)
     }
 
     /// Says what will become of the predecessor, and reports the other slots that nothing reads.
-    pub(crate) fn findings(
+    pub(super) fn findings(
         &self,
         stream: &StreamFacts,
         own: &Stored,
@@ -221,29 +231,21 @@ impl FormerSlots {
     }
 
     /// Creates the configured slot, or its holding slot, from the predecessor. The session must have
-    /// claimed it. Returns whether anything has changed.
+    /// claimed it.
     pub(super) async fn continue_from_predecessor(
         &self,
         database: &dyn SlotSession,
         stream: &StreamFacts,
         own: &Stored,
         store: &WalStore,
-    ) -> Result<bool, SourceError> {
-        let source = &store.config().source;
-        let holding_slot = source.slot.holding();
-        let former = self.predecessor(stream, own);
-        let Some(former) = former.filter(|former| !former.facts().is_some_and(SlotFacts::is_lost))
-        else {
-            return Ok(false);
+    ) -> Result<(), SourceError> {
+        let holding_slot = store.config().source.slot.holding();
+        let Some(former) = self.predecessor(stream, own) else {
+            return Ok(());
         };
-        if database.slot_facts(&holding_slot).await?.is_some() {
-            // Without any state, it was only created while the topic was unavailable. The predecessor is earlier.
-            if !store.has_named_topic() || !own.is_blank() {
-                return Ok(false);
-            }
-            if former.existing.is_some() {
-                database.drop_slot(&holding_slot).await?;
-            }
+        // It can only have been created while the topic was unavailable, so the predecessor is earlier.
+        if former.existing.is_some() && database.slot_facts(&holding_slot).await?.is_some() {
+            database.drop_slot(&holding_slot).await?;
         }
 
         // The state comes first, because nothing leads back to it once the slot exists.
@@ -267,7 +269,7 @@ impl FormerSlots {
             }
             Some((name, _)) => database.copy_slot(name, &holding_slot).await?,
         }
-        Ok(true)
+        Ok(())
     }
 }
 

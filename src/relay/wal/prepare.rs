@@ -1,29 +1,22 @@
-//! The preflight that runs before each stream.
+//! The preflight that runs before each stream. It takes the steps of the [plan](super::plan).
 
 use std::time::Duration;
 
-use super::conversion::check_external_slot;
-use super::findings;
-use super::findings::conversion::{check_unfinished_conversion, unconverted_slot};
-use super::findings::{AwaitedTable, SchemaGuard, SlotUse, WarningLog};
+use super::findings::{self, SchemaGuard, SlotUse, WarningLog};
 use super::first_start::{FirstStart, PendingSnapshot};
-use super::former_publication::FormerPublication;
-use super::former_slots::FormerSlots;
 use super::monitor::ServerMonitor;
-use super::recovery_slot::{RecoveryOutcome, SlotRecovery};
-use super::slot_guard::{SlotGuard, find_slot_owner, record_owner};
+use super::plan::{Move, Outcome, Refusal, Step, Trial};
+use super::recovery_slot::{apply_move, hold_position, read_history};
+use super::slot_guard::{SlotGuard, record_owner};
 use super::standby::stand_by;
-use super::unread_slot::{check_unread_slot, is_slot_unread};
+use super::survey::Survey;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, Lsn, Problem};
 use crate::ops;
 use crate::relay::error::{Failure, PreflightError};
 use crate::relay::gaps::wal::{Gaps, Stored};
-use crate::source::postgres::{
-    Facts, FirstStartFacts, OutboxFacts, Server, SlotFacts, SlotOwner, SlotSession, SourceError,
-    StreamFacts,
-};
+use crate::source::postgres::{Facts, OutboxFacts, Server, SlotFacts, SlotSession, SourceError};
 
 /// The `wal_sender_timeout` to set for the session if the server has it disabled.
 pub(crate) const WAL_SENDER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -67,16 +60,11 @@ pub(super) struct WalPreflight<'p, 'c> {
     pub(super) last_backend_pid: Option<i32>,
 }
 
-/// A state of the server in which no finding prevents streaming.
-struct Inspection {
-    facts: Facts,
-    stored: Stored,
-    first_start: FirstStartFacts,
-    owner: SlotOwner,
-    findings: Vec<Finding>,
-    awaited: Option<AwaitedTable>,
-    /// The reason to wait, if the stored state is unavailable. The slot does not exist then.
-    unavailable: Option<Finding>,
+/// What a step has done to the survey.
+enum Effect {
+    StillValid,
+    /// A slot was created or dropped, so the server must be observed again.
+    Outdated,
 }
 
 impl WalPreflight<'_, '_> {
@@ -85,7 +73,7 @@ impl WalPreflight<'_, '_> {
     /// Waits while another instance reads the slot, or while the first outbox is awaited.
     ///
     /// # Errors
-    /// Fails if a finding prevents streaming. Nothing is created then, except to stand in for a lost slot.
+    /// Fails if the plan refuses. Nothing is created then, except to stand in for a lost slot.
     pub(super) async fn run(mut self) -> Result<PreparedStream, Failure> {
         let Self {
             config,
@@ -95,80 +83,66 @@ impl WalPreflight<'_, '_> {
         } = self;
         let options = &config.source;
         let database = gaps.servers().connect(options, None).await?;
+        let server = database.server().clone();
 
         let mut has_waited_for_slot = false;
         let mut is_takeover = false;
-        let inspection = loop {
-            let Some(inspection) = self.inspect(&*database, has_waited_for_slot).await? else {
-                continue;
-            };
-            let stream = &inspection.facts.stream;
+        let (survey, findings, pending_snapshot) = loop {
+            let (survey, outcome, warnings) = Box::pin(self.follow_plan(&*database)).await?;
+            let findings = self.report(&survey, outcome, warnings, has_waited_for_slot)?;
+            let Survey {
+                stored, related, ..
+            } = &survey;
+            let stream = &survey.facts.stream;
 
-            if let Some(unavailable) = inspection.unavailable.clone() {
-                self.first_start
-                    .holding_slot
-                    .hold_provisionally(&*database)
-                    .await?;
-                return Err(unavailable.into());
-            } else if let Some(awaited) = &inspection.awaited {
-                self.first_start
-                    .wait_for_table(
-                        &*database,
-                        stream,
-                        &inspection.stored,
-                        &inspection.first_start,
-                        awaited,
-                    )
-                    .await?;
-            } else if let Some(holder) = stream.slot.as_ref().and_then(|slot| slot.holder.as_ref())
-            {
-                let is_last_stream = matches!(self.slot_use, SlotUse::InThisProcess)
-                    && self.last_backend_pid == Some(holder.pid);
-                *self.has_stood_by |= !is_last_stream;
-                stand_by(
-                    &*database,
-                    self.monitor,
-                    config,
-                    holder,
-                    self.last_backend_pid,
-                    status,
-                )
-                .await?;
-                status.wait_for_latest_changes().await;
-                has_waited_for_slot = true;
-                is_takeover = holder.is_relay();
-            } else {
-                break inspection;
+            match outcome {
+                Outcome::Refuse(_) => return Err(refusal(&findings)),
+                Outcome::HoldUntilStoreAnswers => {
+                    let holding_slot = &mut self.first_start.holding_slot;
+                    holding_slot.hold_provisionally(&*database).await?;
+                    return Err(refusal(survey.state.wait().as_slice()));
+                }
+                Outcome::AwaitTable => {
+                    if let Some(awaited) = &survey.awaited {
+                        self.first_start
+                            .wait_for_table(&*database, stream, stored, related, awaited)
+                            .await?;
+                    }
+                }
+                Outcome::StandBy => {
+                    if let Some(holder) = stream.slot.as_ref().and_then(|it| it.holder.as_ref()) {
+                        let is_last_stream = self.slot_use == SlotUse::InThisProcess
+                            && self.last_backend_pid == Some(holder.pid);
+                        *self.has_stood_by |= !is_last_stream;
+                        let last_pid = self.last_backend_pid;
+                        stand_by(&*database, self.monitor, config, holder, last_pid, status)
+                            .await?;
+                        status.wait_for_latest_changes().await;
+                        has_waited_for_slot = true;
+                        is_takeover = holder.is_relay();
+                    }
+                }
+                Outcome::FirstStart => {
+                    let pending = self
+                        .first_start
+                        .run(database, stream, stored, related)
+                        .await?;
+                    if pending.is_none() {
+                        gaps.on_slot_created();
+                        let database = gaps.servers().connect(options, Some(&server)).await?;
+                        self.start_gap_detection(&*database, is_takeover).await?;
+                    }
+                    break (survey, findings, pending);
+                }
+                Outcome::Stream => {
+                    self.take_over_slot(&*database, &survey).await?;
+                    self.start_gap_detection(&*database, is_takeover).await?;
+                    break (survey, findings, None);
+                }
             }
         };
 
-        let server = database.server().clone();
-        let stream = &inspection.facts.stream;
-        let mut pending_snapshot = None;
-        if let Some(slot) = &stream.slot {
-            self.take_over_slot(&*database, slot, &inspection).await?;
-            self.start_gap_detection(&*database, is_takeover).await?;
-        } else {
-            let first_start = self.first_start.run(
-                database,
-                stream,
-                &inspection.stored,
-                &inspection.first_start,
-            );
-            pending_snapshot = first_start.await?;
-            if pending_snapshot.is_none() {
-                gaps.on_slot_created();
-                let database = gaps.servers().connect(options, Some(&server)).await?;
-                self.start_gap_detection(&*database, is_takeover).await?;
-            }
-        }
-
-        let Inspection {
-            facts,
-            stored,
-            findings,
-            ..
-        } = inspection;
+        let Survey { facts, stored, .. } = survey;
         let confirmed = facts.stream.slot.and_then(|slot| slot.confirmed_flush_lsn);
         let configured_timeout = facts.server.wal_sender_timeout();
         Ok(PreparedStream {
@@ -184,175 +158,222 @@ impl WalPreflight<'_, '_> {
         })
     }
 
-    /// Inspects and judges the server. If the slot does not exist, the session has then claimed it.
-    /// Returns `None` if it has changed a slot, and must be repeated.
-    async fn inspect(
+    /// Takes the plan's steps up to its outcome, and returns that with the steps' warnings. If the slot
+    /// has no position, the session has then claimed it.
+    async fn follow_plan(
         &mut self,
         database: &dyn SlotSession,
-        has_waited_for_slot: bool,
-    ) -> Result<Option<Inspection>, Failure> {
+    ) -> Result<(Survey, Outcome, Vec<Finding>), Failure> {
+        let mut survey = self.observe(database, false).await?;
+        let (mut taken, mut warnings) = (Vec::new(), Vec::new());
+        loop {
+            let situation = survey.situation;
+            let step = situation.next_step(&taken);
+            if let Step::End(outcome) = step {
+                if situation.has_claim && situation.slots.configured.has_position() {
+                    database.release_claim().await?;
+                }
+                return Ok((survey, outcome, warnings));
+            }
+
+            taken.push(step);
+            let effect = Box::pin(self.take(step, database, &mut survey, &mut warnings));
+            if let Effect::Outdated = effect.await? {
+                survey = self.observe(database, situation.has_claim).await?;
+                // If the store has refused the predecessor's state, that step would be due for ever.
+                taken.retain(|step| *step == Step::ContinuePredecessor);
+            }
+        }
+    }
+
+    /// Surveys the server, with what this process remembers of it.
+    async fn observe(
+        &mut self,
+        database: &dyn SlotSession,
+        had_claim: bool,
+    ) -> Result<Survey, SourceError> {
+        let config = self.config;
+        let store = self.gaps.store();
+        let (facts, is_claimed) = inspect_and_claim(database, config, self.status).await?;
+        let state = store.refresh_for_start(database, &facts.stream).await?;
+
+        // A standby must judge a missing slot like the instance that was reading it.
+        let slot_use = if *self.has_stood_by && !config.source.drop_on_stop {
+            SlotUse::InThisProcess
+        } else {
+            self.slot_use
+        };
+        let mut survey = Box::pin(Survey::read(database, store, facts, state, slot_use)).await?;
+
+        let has_streamed = self.slot_use == SlotUse::InThisProcess;
+        let situation = &mut survey.situation;
+        situation.has_claim = had_claim || is_claimed;
+        situation.belongs_to_another = !self.slot_guard.admits(&survey.owner, config, has_streamed);
+        Ok(survey)
+    }
+
+    async fn take(
+        &mut self,
+        step: Step,
+        database: &dyn SlotSession,
+        survey: &mut Survey,
+        warnings: &mut Vec<Finding>,
+    ) -> Result<Effect, Failure> {
         let Self {
             config,
             status,
             gaps,
-            slot_use,
             ..
         } = *self;
-        let options = &config.source;
-        let (mut facts, is_claimed) = inspect_and_claim(database, config, status).await?;
+        let (source, store) = (&config.source, gaps.store());
+        let (stream, stored) = (&survey.facts.stream, &survey.stored);
 
-        let store = gaps.store();
-        let state = store.refresh_for_start(database, &facts.stream).await?;
-        let mut stored = state.about(&facts.stream);
-        let has_slot = facts
-            .stream
-            .slot
-            .as_ref()
-            .is_some_and(|slot| !slot.is_lost());
-        if let Some(unavailable) = state.wait().filter(|_| has_slot) {
-            return Err(unavailable.into());
+        match step {
+            Step::End(_) => {}
+            // A slot that cannot be tried, as without a free slot, is left to the stream and gap detection.
+            Step::Try(trial @ (Trial::CopiedSlot | Trial::UnreadChanges | Trial::SlotAge)) => {
+                survey.try_or_note(database, trial).await;
+            }
+            Step::Try(trial) => Box::pin(survey.try_out(database, trial)).await?,
+            Step::AwaitStore => return Err(refusal(survey.state.wait().as_slice())),
+            Step::ContinuePredecessor => {
+                let former = &survey.former_slots;
+                former
+                    .continue_from_predecessor(database, stream, stored, store)
+                    .await?;
+                return Ok(Effect::Outdated);
+            }
+            Step::ContinuePublication => {
+                if let Some(former) = &survey.former_publication {
+                    former.hand_over(database, stream, store).await?;
+                }
+            }
+            Step::ReviewHistory => {
+                gaps.set_facts(stream, stored, findings::exclusions(stream, stored, config));
+                self.first_start
+                    .on_inspected(stream, stored, survey.awaited.is_some());
+                gaps.check(database).await?;
+                gaps.store_interruption(database).await;
+
+                let situation = &mut survey.situation;
+                situation.history = read_history(database, gaps, situation.slots).await?;
+            }
+            Step::StoreLoss => {
+                gaps.on_position_held(database, &source.slot.recovery())
+                    .await?;
+            }
+            Step::Move(Move::DropLostCopy) => {
+                apply_move(database, source, Move::DropLostCopy).await?
+            }
+            Step::Move(Move::Hold) => match hold_position(database, source, status).await? {
+                None => return Ok(Effect::Outdated),
+                Some(warning) => warnings.push(warning),
+            },
+            Step::Move(change) => {
+                let mut source = source.options.clone();
+                source.failover |= stream.slot.iter().any(|slot| slot.failover == Some(true));
+                apply_move(database, &source, change).await?;
+                if change == Move::ResumeFromRecovery {
+                    tracing::info!(
+                        "Moved replication slot {} back to the position that slot {} has held.",
+                        source.slot,
+                        source.slot.recovery()
+                    );
+                }
+                return Ok(Effect::Outdated);
+            }
+        }
+        Ok(Effect::StillValid)
+    }
+
+    /// Shows and logs what the survey has found, and returns that.
+    ///
+    /// # Errors
+    /// Fails with the findings that prevent streaming now.
+    fn report(
+        &mut self,
+        survey: &Survey,
+        outcome: Outcome,
+        warnings: Vec<Finding>,
+        has_waited_for_slot: bool,
+    ) -> Result<Vec<Finding>, Failure> {
+        let Self {
+            config,
+            status,
+            gaps,
+            ..
+        } = *self;
+        let Survey {
+            owner, situation, ..
+        } = survey;
+        let (source, stream) = (&config.source, &survey.facts.stream);
+        if outcome == Outcome::Refuse(Refusal::OtherConnector) {
+            return Err(refusal(self.slot_guard.refusal(owner, config).as_slice()));
         }
 
-        let mut former_slots = FormerSlots::find_for_start(database, store, &facts.stream).await?;
-        if state.wait().is_none()
-            && former_slots
-                .continue_from_predecessor(database, &facts.stream, &stored, store)
-                .await?
-        {
-            facts = database.facts(options).await?;
-            stored = store.read(database).await?.about(&facts.stream);
-            former_slots = FormerSlots::find(database, store).await?;
-        }
-        let first_start = database.first_start_facts(options).await?;
-        let stream = &facts.stream;
-
-        // This comes first, because the fixes of other findings would alter the owner's publication.
-        let owner = find_slot_owner(database, store).await?;
-        let has_streamed = slot_use == SlotUse::InThisProcess;
-        let difference = self.slot_guard.admit(&owner, config, has_streamed)?;
+        let difference = survey.owner_finding().filter(|it| !it.is_failure());
         let mut readers = owner.reader.iter();
         let has_rival = readers.any(|reader| reader.compare(&config.identity()).affects_events());
         let rivalry = difference.as_ref().filter(|_| has_rival);
         status.set_replica_difference(rivalry.map(Finding::to_string));
 
-        refuse_unconverted_slot(database, &facts, &stored, &first_start, config).await?;
-        if first_start.conversion_copy.iter().any(SlotFacts::is_lost) {
-            // The stored position remains as evidence, and a recovery slot may need the place.
-            database.drop_slot(&options.slot.conversion_copy()).await?;
+        if let Some(finding) = survey.exclusive_finding(outcome) {
+            return Err(finding.into());
         }
-
-        // The other fixes would give up the events that only the former publication has.
-        let former_publication = FormerPublication::find(database, store, stream, &stored).await?;
-        if let Some(former) = &former_publication {
-            if let Some(refusal) = former.check(stream, options) {
-                return Err(refusal.into());
-            }
-            if stream.slot.as_ref().is_some_and(|slot| !slot.active) {
-                former.hand_over(database, stream, store).await?;
-            }
+        if situation.answers.is_unread && !situation.answers.has_unreadable_changes {
+            gaps.on_unread_slot();
         }
-
-        // A standby must judge a missing slot like the instance that was reading it.
-        let slot_use = if *self.has_stood_by && !options.drop_on_stop {
-            SlotUse::InThisProcess
-        } else {
-            slot_use
-        };
-        let mut all_findings =
-            findings::check_start_isolated(&facts, &stored, &first_start, config, slot_use);
-        all_findings.extend(state.finding(options).filter(|_| !store.can_store()));
-        all_findings.extend(former_slots.findings(stream, &stored, options));
-        all_findings
-            .extend(difference.filter(|_| !has_waited_for_slot || owner.reader_pid.is_some()));
-
-        let awaited = AwaitedTable::find(&facts, &first_start, config);
-        gaps.set_facts(
-            stream,
-            &stored,
-            findings::exclusions(stream, &stored, config),
-        );
-        self.first_start
-            .on_inspected(stream, &stored, awaited.is_some());
-        gaps.check(database).await?;
-        gaps.store_interruption(database).await;
-
-        let recovery = SlotRecovery {
-            database,
-            config,
-            status,
-            gaps,
-            stream,
-            stored: &stored,
-            related: &first_start,
-            slot_use,
-        };
-        if is_claimed {
-            let outcome = Box::pin(recovery.advance(&all_findings)).await?;
-            if stream.slot.as_ref().is_some_and(SlotFacts::has_position) {
-                database.release_claim().await?;
-            }
-            match outcome {
-                RecoveryOutcome::Unchanged => {}
-                RecoveryOutcome::Changed => return Ok(None),
-                RecoveryOutcome::Refused(warning) => all_findings.push(warning),
-            }
-        }
-        findings::add_recovery_slot(
-            &mut all_findings,
-            stream.slot.as_ref(),
-            first_start.recovery_slot.as_ref(),
-            recovery.was_held(),
-            config,
-        );
-
-        if gaps.slot_position().is_none() {
-            all_findings.extend(
-                check_unrecorded_slot(database, config, stream, &stored, &owner, gaps).await?,
-            );
-        }
-
-        self.warning_log.log_warnings(&all_findings);
-        let mut notes = findings::describe_ignored_tables(stream);
-        notes.extend(former_slots.unknown.iter().map(Finding::to_string));
-        self.warning_log.log_notes(notes);
-        if let Some(error) = self
-            .schema_guard
-            .evaluate(&all_findings, stream.slot.as_ref())
+        if let Some(recovery) = &survey.related.recovery_slot
+            && recovery.has_position()
+            && situation.slots.configured.is_gone()
         {
-            return Err(error.into());
+            status.set_recovery_slot(Some((source.slot.recovery().to_string(), recovery.view())));
         }
-        Ok(Some(Inspection {
-            facts,
-            stored,
-            first_start,
-            owner,
-            findings: all_findings,
-            awaited,
-            unavailable: state.wait(),
-        }))
+
+        let mut findings = survey.findings(survey.checklist.clone(), survey.slot_findings());
+        findings.extend(
+            survey
+                .state
+                .finding(source)
+                .filter(|_| !gaps.store().can_store()),
+        );
+        findings.extend(difference.filter(|_| !has_waited_for_slot || owner.reader_pid.is_some()));
+        findings.extend(warnings);
+
+        self.warning_log.log_warnings(&findings);
+        let mut notes = findings::describe_ignored_tables(stream);
+        notes.extend(survey.former_slots.unknown.iter().map(Finding::to_string));
+        self.warning_log.log_notes(notes);
+
+        match self.schema_guard.evaluate(&findings, stream.slot.as_ref()) {
+            Some(error) => Err(error.into()),
+            None => Ok(findings),
+        }
     }
 
     /// Puts an existing slot on record, and finishes a first start that was interrupted at its end.
     async fn take_over_slot(
         &mut self,
         database: &dyn SlotSession,
-        slot: &SlotFacts,
-        inspection: &Inspection,
+        survey: &Survey,
     ) -> Result<(), Failure> {
-        let stream = &inspection.facts.stream;
-
         // Any other holding slot may have the only copy of some events, and is reported instead.
-        let holding_slot = inspection.first_start.holding_slot.as_ref();
-        if holding_slot.is_some_and(|holding_slot| holding_slot.is_covered_by(slot)) {
+        let stream = &survey.facts.stream;
+        let slots = survey
+            .related
+            .holding_slot
+            .as_ref()
+            .zip(stream.slot.as_ref());
+        if slots.is_some_and(|(holding_slot, slot)| holding_slot.is_covered_by(slot)) {
             self.first_start.holding_slot.release(database).await?;
         }
 
         self.gaps
-            .mark_external_slot(database, stream, &inspection.stored)
+            .mark_external_slot(database, stream, &survey.stored)
             .await?;
         let store = self.gaps.store();
         if store.can_store() {
-            record_owner(database, &inspection.owner, store).await?;
+            record_owner(database, &survey.owner, store).await?;
         }
         Ok(())
     }
@@ -367,54 +388,11 @@ impl WalPreflight<'_, '_> {
     }
 }
 
-/// Checks a slot for which no position is stored, so that gap detection cannot judge it.
-async fn check_unrecorded_slot(
-    database: &dyn SlotSession,
-    config: &PostgresSettings,
-    stream: &StreamFacts,
-    stored: &Stored,
-    owner: &SlotOwner,
-    gaps: &Gaps,
-) -> Result<Option<Finding>, Failure> {
-    if is_slot_unread(database, &config.source, stream, stored, owner).await? {
-        // A slot that cannot be tried is left to the stream.
-        if let Ok(Some(refusal)) =
-            Box::pin(check_unread_slot(database, config, stream, stored)).await
-        {
-            return Err(refusal.into());
-        }
-        gaps.on_unread_slot();
-    }
-
-    let is_younger =
-        stored.is_marked && matches!(database.is_slot_younger(&config.source).await, Ok(true));
-    Ok(findings::younger_slot_warning(stream, config).filter(|_| is_younger))
-}
-
-/// Fails while the events are in a slot of another plug-in, or in the copy of an unfinished conversion.
-/// Nothing may be created or stored then, because Debezium may have to read the slot again.
-async fn refuse_unconverted_slot(
-    database: &dyn SlotSession,
-    facts: &Facts,
-    stored: &Stored,
-    first_start: &FirstStartFacts,
-    config: &PostgresSettings,
-) -> Result<(), Failure> {
-    let refusals =
-        if let Some(unfinished) = check_unfinished_conversion(first_start, stored, config) {
-            vec![unfinished]
-        } else if unconverted_slot(&facts.stream).is_some() {
-            findings::check_start(facts, stored, first_start, config, SlotUse::Unknown)
-        } else if first_start.original_slot.is_some() {
-            // A copy that cannot be tried, as without a free slot, is left to the stream and gap detection.
-            let trial =
-                check_external_slot(database, &facts.stream, stored, first_start, &config.source);
-            Vec::from_iter(Box::pin(trial).await.ok().flatten())
-        } else {
-            Vec::new()
-        };
-
-    PreflightError::from_findings(&refusals).map_or(Ok(()), |error| Err(error.into()))
+/// Returns the error for a refused start, whose findings say why.
+fn refusal(findings: &[Finding]) -> Failure {
+    let unexplained =
+        || Failure::NotYet("the connector cannot start; run `outboxd check FILE`".to_owned());
+    PreflightError::from_findings(findings).map_or_else(unexplained, Failure::from)
 }
 
 /// Returns the server's state, and whether the session has claimed the slot because it may have to

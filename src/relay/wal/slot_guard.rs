@@ -4,7 +4,7 @@ use super::cluster::resolve_destination;
 use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{ConnectorIdentity, advice};
-use crate::relay::error::{Failure, PreflightError};
+use crate::relay::error::Failure;
 use crate::relay::gaps::wal::{Place, Stored, WalStore};
 use crate::relay::peers::{Resource, to_wait};
 use crate::relay::recovery_command::command;
@@ -94,6 +94,14 @@ pub(crate) fn check_slot_owner(owner: &SlotOwner, config: &PostgresSettings) -> 
     }
 }
 
+/// Returns whether the slot's reader or else its record is that of another connector.
+pub(super) fn belongs_to_another(owner: &SlotOwner, config: &PostgresSettings) -> bool {
+    let own = config.identity();
+    let recorded = owner.recorded.as_ref().map(|(recorded, _)| recorded);
+    let other = owner.reader.as_ref().or(recorded);
+    other.is_some_and(|other| own.compare(other).is_another_connector())
+}
+
 /// What a running connector has seen of the slot's other readers. That outweighs the record, which a
 /// connector without a store can neither create nor update.
 #[derive(Debug, Default)]
@@ -101,37 +109,37 @@ pub(super) enum SlotGuard {
     #[default]
     Unobserved,
     /// Another connector was reading the slot, and may only be restarting.
-    Refused(Finding),
+    Refused(Box<SlotOwner>),
     /// The last reader was a replica.
     Vouched,
 }
 
 impl SlotGuard {
-    /// Returns the warning about a lesser difference, if there is one.
-    ///
-    /// # Errors
-    /// Fails if the slot belongs to another connector.
-    pub(super) fn admit(
+    /// Notes the slot's reader, and returns whether this connector may use the slot.
+    pub(super) fn admits(
         &mut self,
         owner: &SlotOwner,
         config: &PostgresSettings,
         has_streamed: bool,
-    ) -> Result<Option<Finding>, Failure> {
-        let finding = check_slot_owner(owner, config);
-        let is_refusal = |finding: &Finding| finding.severity == Severity::Error;
-        let mut refusal = finding.clone().filter(is_refusal);
+    ) -> bool {
+        let is_another = belongs_to_another(owner, config);
         match (&owner.reader, &*self) {
-            (Some(_), _) => *self = refusal.clone().map_or(Self::Vouched, Self::Refused),
-            (None, Self::Vouched) => refusal = None,
-            (None, Self::Refused(earlier)) if !has_streamed && owner.recorded.is_none() => {
-                refusal = Some(earlier.clone());
-            }
+            (Some(_), _) if is_another => *self = Self::Refused(Box::new(owner.clone())),
+            (Some(_), _) => *self = Self::Vouched,
+            (None, Self::Vouched) => return true,
+            (None, Self::Refused(_)) if !has_streamed && owner.recorded.is_none() => return false,
             (None, _) => {}
         }
-        match PreflightError::from_findings(refusal.map(to_wait).as_slice()) {
-            Some(error) => Err(error.into()),
-            None => Ok(finding.filter(|it| !is_refusal(it))),
-        }
+        !is_another
+    }
+
+    /// Explains why the slot was not [admitted](Self::admits).
+    pub(super) fn refusal(&self, owner: &SlotOwner, config: &PostgresSettings) -> Option<Finding> {
+        let owner = match self {
+            Self::Refused(earlier) if !belongs_to_another(owner, config) => earlier,
+            _ => owner,
+        };
+        check_slot_owner(owner, config).map(to_wait)
     }
 }
 
@@ -150,9 +158,10 @@ pub(super) async fn record_owner(
         None => {
             store.record_owner(database, false).await?;
             let owner = find_slot_owner(database, store).await?;
-            SlotGuard::default()
-                .admit(&owner, store.config(), false)
-                .map(drop)
+            let config = store.config();
+            let refusal =
+                check_slot_owner(&owner, config).filter(|_| belongs_to_another(&owner, config));
+            refusal.map_or(Ok(()), |refusal| Err(to_wait(refusal).into()))
         }
     }
 }

@@ -1,9 +1,8 @@
 //! A slot that another tool, such as Patroni, has created, and that nobody has read yet.
 
 use super::conversion::{TRIAL_TIMEOUT, limit_trial};
-use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{Cause, sql};
+use crate::model::{Cause, Lsn, sql};
 use crate::relay::gaps::wal::Stored;
 use crate::source::postgres::{
     Database, Decoding, SlotOwner, SlotSession, SlotTrial, SourceError, SourceOptions, StreamFacts,
@@ -11,7 +10,7 @@ use crate::source::postgres::{
 
 /// Returns whether the slot exists, and the database has no trace of a reader. That is no proof, so it
 /// must never cause a row to be sent.
-pub(crate) async fn is_slot_unread(
+pub(super) async fn is_slot_unread(
     database: &dyn SlotSession,
     source: &SourceOptions,
     stream: &StreamFacts,
@@ -28,18 +27,17 @@ pub(crate) async fn is_slot_unread(
     Ok(database.observe(source, &[]).await?.is_slot_unread())
 }
 
-/// Refuses an unread slot that has changes from before `setup` created the publication. If its position
-/// were stored first, the fix would look like a loss.
+/// Returns the position from which an unread slot can be read, if it has changes from before `setup`
+/// created the publication. If its own position were stored first, the fix would look like a loss.
 ///
 /// Without the marker from `setup`, the publication may have been recreated, which also erases the
 /// traces of a reader. That case is left to the stream and to gap detection.
-pub(crate) async fn check_unread_slot(
+pub(super) async fn find_readable_start(
     database: &dyn SlotSession,
-    config: &PostgresSettings,
+    source: &SourceOptions,
     stream: &StreamFacts,
     stored: &Stored,
-) -> Result<Option<Finding>, SourceError> {
-    let source = &config.source;
+) -> Result<Option<Lsn>, SourceError> {
     let may_be_newer = stream
         .publication
         .as_ref()
@@ -54,11 +52,11 @@ pub(crate) async fn check_unread_slot(
     }
 
     let session = Database::connect_to(source, database.server()).await?;
-    let Some(start) = limit_trial(Box::pin(session.publication_begins_at(source))).await? else {
-        // Any later position would skip readable events, which needs a gap.
-        return Ok(None);
-    };
+    // Any later position would skip readable events, which needs a gap.
+    limit_trial(Box::pin(session.publication_begins_at(source))).await
+}
 
+pub(super) fn unreadable_changes_finding(source: &SourceOptions, start: Lsn) -> Finding {
     let message = format!(
         "Replication slot {} has changes from before publication {} was created, which pgoutput cannot read. \
          Nobody has read the slot yet. Advancing it skips only those changes, including any events among them.",
@@ -68,7 +66,5 @@ pub(crate) async fn check_unread_slot(
         "SELECT pg_replication_slot_advance('{}', '{start}');  -- then run outboxd check again",
         source.slot
     );
-    Ok(Some(
-        Finding::error(message, sql(fix)).with_cause(Cause::TableNotCaptured),
-    ))
+    Finding::error(message, sql(fix)).with_cause(Cause::TableNotCaptured)
 }

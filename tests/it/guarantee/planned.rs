@@ -116,6 +116,14 @@ pub async fn publication_is_renamed(source: Box<dyn Source>) {
 
     let (code, log) = deployment.relay.setup.run_until_exit();
     assert!(code == 3 && log.contains(&advice), "{log}");
+    let setup = &deployment.relay.setup;
+    setup.run_command("status", &[]).assert_exit(1, &[&advice]);
+    setup
+        .run_command("status", &["--for-upgrade"])
+        .assert_exit(1, &[]);
+    setup
+        .run_subcommand(&["gaps", "list"], &[])
+        .assert_exit(1, &[]);
 
     deployment.set("publication.name", &old);
     deployment.start().await;

@@ -10,44 +10,25 @@ use super::statements::RowFacts;
 use super::step::{SetupStep, as_owner, extract_statement, notice, step};
 use crate::config::PostgresSettings;
 use crate::model::TableName;
-use crate::relay::StoredState;
-use crate::relay::WalStore;
 use crate::relay::check_older_rows;
+use crate::relay::wal::Survey;
 use crate::relay::wal::findings::conversion::unconverted_slot;
-use crate::relay::wal::{FormerSlots, is_slot_unread};
 use crate::source::postgres::{
-    Database, Facts, SlotOwner, SnapshotMode, SourceError, quoted, slot_mark, slot_marking,
-    wrap_in_do_block,
+    Database, Facts, SnapshotMode, quoted, slot_mark, slot_marking, wrap_in_do_block,
 };
 
 const SLOT_SQL: &str = include_str!("../../../../sql/slot.sql");
 
-/// Returns whether only `run` may create the slot: it has begun a first start, it must continue from
-/// a former slot, or an initial snapshot is due and may have rows to send.
-pub(super) async fn is_left_to_run(
-    database: &Database,
-    facts: &Facts,
-    stored: &StoredState,
-    store: &WalStore,
-) -> bool {
-    let config = store.config();
+/// Returns whether only `run` may create the slot, as when an initial snapshot may have rows to send.
+pub(super) async fn is_left_to_run(database: &Database, survey: &Survey) -> bool {
+    let (config, facts) = (survey.config(), &survey.facts);
     if facts.stream.slot.is_some() {
         return false;
     }
-    // If the holding slot is lost, `run` has to store a gap.
-    if stored.has_unfinished_start() {
-        return true;
-    }
-    let holding_slot = config.source.slot.holding();
-    if !matches!(database.slot_facts(&holding_slot).await, Ok(None)) {
-        return true;
-    }
     // The rows since a wait for the table are owed in any snapshot mode.
-    if !matches!(database.read_wait_marker(&config.source).await, Ok(None)) {
-        return true;
-    }
-    let former_slots = FormerSlots::find_for_start(database, store, &facts.stream).await;
-    if !former_slots.is_ok_and(|slots| !slots.has_predecessor(&facts.stream, stored)) {
+    if survey.situation.is_slot_left_to_run()
+        || !matches!(database.read_wait_marker(&config.source).await, Ok(None))
+    {
         return true;
     }
     if config.source.snapshot == SnapshotMode::NoData {
@@ -63,16 +44,11 @@ pub(super) async fn is_left_to_run(
 }
 
 /// Returns the notices for a slot that another tool has created, and that nobody has read.
-pub(super) async fn describe_unread_slot(
-    database: &Database,
-    facts: &Facts,
-    stored: &StoredState,
-    owner: &SlotOwner,
-    config: &PostgresSettings,
-) -> Result<Vec<SetupStep>, SourceError> {
+pub(super) async fn describe_unread_slot(database: &Database, survey: &Survey) -> Vec<SetupStep> {
+    let (config, facts) = (survey.config(), &survey.facts);
     let mut notices = Vec::new();
-    if !is_slot_unread(database, &config.source, &facts.stream, stored, owner).await? {
-        return Ok(notices);
+    if !survey.situation.answers.is_unread || !survey.state.is_known() {
+        return notices;
     }
 
     let name = &config.source.slot;
@@ -89,7 +65,7 @@ pub(super) async fn describe_unread_slot(
             "Cannot tell whether the outbox has rows from before replication slot {name}, which are not sent: {error}"
         ))),
     }
-    Ok(notices)
+    notices
 }
 
 pub(super) fn plan_steps(
@@ -128,7 +104,7 @@ pub(super) fn plan_steps(
     }
     let marker_step = step(
         format!("the marker of slot {name}"),
-        (!rows.stored.is_marked).then(|| as_owner(&slot_marking(&config.source), facts, config)),
+        (!rows.is_marked).then(|| as_owner(&slot_marking(&config.source), facts, config)),
     );
     vec![slot, marker_step]
 }

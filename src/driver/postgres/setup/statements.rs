@@ -10,13 +10,9 @@ use super::step::{
 };
 use crate::config::PostgresSettings;
 use crate::driver::setup::{ColumnTypes, event_columns};
-use crate::model::finding::Severity;
 use crate::model::{PublicationName, TableName};
-use crate::relay::StoredState;
-use crate::relay::findings::SlotUse;
-use crate::relay::wal::findings::conversion::unconverted_slot;
 use crate::relay::wal::findings::{
-    check_addable, check_omitted_operations, check_publishable, check_slot, replica_identity_sql,
+    check_addable, check_omitted_operations, check_publishable, replica_identity_sql,
 };
 use crate::router;
 use crate::source::postgres::{
@@ -39,7 +35,7 @@ pub(super) struct RowFacts {
     pub(super) deletable: Vec<TableName>,
     /// Whether the connector has a store for its state without a new publication.
     pub(super) has_store: bool,
-    pub(super) stored: StoredState,
+    pub(super) is_marked: bool,
 }
 
 /// Returns the setup steps in execution order.
@@ -55,15 +51,6 @@ pub(super) fn plan_steps(
     rows: &RowFacts,
     config: &PostgresSettings,
 ) -> Result<Vec<SetupStep>, String> {
-    // A slot that has to be converted needs the publication first.
-    if let Some(facts) = facts.filter(|facts| unconverted_slot(&facts.stream).is_none()) {
-        let error = check_slot(&facts.stream, &rows.stored, config, SlotUse::Unknown)
-            .into_iter()
-            .find(|finding| finding.severity == Severity::Error);
-        if let Some(error) = error {
-            return Err(error.to_string());
-        }
-    }
     if let Some(refusal) = facts.and_then(|facts| check_publishable(&facts.stream, &config.source))
     {
         return Err(refusal.to_string());

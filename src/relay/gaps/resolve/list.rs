@@ -43,10 +43,10 @@ impl GapList {
         }
     }
 
-    /// Takes account of a lost slot, if these findings report one.
-    pub(crate) fn with_slot_findings(self, findings: &[Finding]) -> Self {
+    /// Takes account of a slot that has to be replaced first.
+    pub(crate) fn with_lost_slot(self, is_slot_lost: bool) -> Self {
         Self {
-            is_slot_lost: findings.iter().any(Finding::is_lost_position),
+            is_slot_lost,
             ..self
         }
     }
@@ -137,20 +137,19 @@ mod tests {
             open: vec![Gap::default()],
             ..GapLedger::default()
         };
-        let describe = |finding: Finding| {
-            let findings = [finding.with_cause(Cause::PositionLost)];
-            let gaps = GapList::new(&ledger, 0, None).with_slot_findings(&findings);
+        let describe = |is_slot_lost| {
+            let gaps = GapList::new(&ledger, 0, None).with_lost_slot(is_slot_lost);
             gaps.findings(&config)[0].to_string()
         };
 
-        let lost = describe(Finding::error("The slot is lost.", advice("replace it")));
+        let lost = describe(true);
         assert!(lost.contains("until the slot is replaced"), "{lost}");
         assert!(
             !lost.contains("--send") && !lost.contains("delivery continues"),
             "{lost}"
         );
 
-        let intact = describe(Finding::ok("The slot will be created."));
+        let intact = describe(false);
         assert!(intact.contains("--gap 0 --send"), "{intact}");
     }
 }

@@ -25,6 +25,7 @@ use crate::relay::audit::MissingEvent;
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{AuditResult, Dismissal, Gap, routing_hash};
 use crate::relay::gaps::wal::{Gaps, State, Stored, WalStore};
+use crate::relay::wal::{Outcome, Refusal, Survey};
 use crate::source::postgres::Database;
 use audit::{Auditor, wait_for_writers};
 
@@ -53,12 +54,32 @@ pub(super) async fn list(config: &PostgresSettings) -> Result<GapList, Failure> 
 pub(super) async fn forecast(config: &PostgresSettings) -> Result<GapForecast, Failure> {
     let database = Database::connect(&config.source).await?;
     let store = WalStore::for_command(config);
-    let stream = database.stream_facts(&config.source).await?;
-    let state = store.read(&database).await?;
-    if let Some(unavailable) = state.wait() {
+    let facts = database.facts(&config.source).await?;
+    let mut survey = Survey::for_command(&database, &store, facts).await?;
+    if let Some(unavailable) = survey.state.wait() {
         return Err(unavailable.into());
     }
-    GapForecast::of_wal(&database, &store, &stream, &state.about(&stream)).await
+    let outcome = survey.rehearse(&database).await;
+
+    let mut forecast = GapForecast::of_wal(&database, &survey).await?;
+    // The gaps of such a connector are in another state, or begin once it is repaired.
+    let is_undetermined = matches!(
+        outcome,
+        Outcome::Refuse(
+            Refusal::OtherConnector
+                | Refusal::UnfinishedConversion
+                | Refusal::FormerPublication
+                | Refusal::LostPredecessor
+                | Refusal::LostSlot
+        )
+    );
+    let is_explained = !survey.stored.gaps.open.is_empty()
+        || forecast.expected.iter().any(|gap| !gap.is_routine());
+    if is_undetermined && !is_explained {
+        let reason = "it will be refused; `outboxd check FILE` says why";
+        forecast.expected.push(ExpectedGap::undetermined(reason));
+    }
+    Ok(forecast)
 }
 
 pub(super) async fn audit(

@@ -2,7 +2,7 @@
 
 use super::Gaps;
 use crate::model::SlotName;
-use crate::source::postgres::{SlotFacts, SlotSession, SourceError};
+use crate::source::postgres::{SlotSession, SourceError};
 
 impl Gaps {
     /// Returns whether a relay is known to have read the slot on this database system.
@@ -22,18 +22,6 @@ impl Gaps {
         self.tracker().is_held
     }
 
-    /// Returns whether the configured slot, which is ahead of the recovery slot, is known to have had a reader.
-    pub(in crate::relay) async fn was_read_beyond(
-        &self,
-        database: &dyn SlotSession,
-        recovery: &SlotFacts,
-    ) -> Result<bool, SourceError> {
-        // Only the statistics show a reader that stores nothing, such as Debezium. If a crash has reset
-        // them, its events are repeated, which is better than letting new events overtake the held ones.
-        let now = database.observe(self.source(), &[]).await?;
-        Ok(now.reads.transactions > 0 || self.slot_position() > recovery.confirmed_flush_lsn)
-    }
-
     /// Opens and stores the gap up to the position of this slot, which stands in for the lost one,
     /// unless some process has done so already.
     pub(in crate::relay) async fn on_position_held(
@@ -43,7 +31,7 @@ impl Gaps {
     ) -> Result<(), SourceError> {
         let is_recovery_slot = *slot == self.source().slot.recovery();
         let state = self.store().read(database).await?;
-        if state.wait().is_some() {
+        if state.is_unavailable() {
             // The stored position will show the gap once it can be read.
             self.tracker().is_held |= is_recovery_slot;
             return Ok(());

@@ -20,7 +20,7 @@ use std::ops::{Deref, DerefMut};
 use serde::{Deserialize, Serialize};
 
 use super::first_start::FirstStartNote;
-use crate::model::{ConnectorIdentity, Operations, SlotName};
+use crate::model::{ConnectorIdentity, Lsn, Operations, SlotName};
 use crate::relay::gaps::ledger::{GapBoundary, GapLedger, KnownTables};
 use crate::source::postgres::{
     PublicationFacts, PublicationFingerprint, SlotRecord, SourceOptions, owner_record_prefix,
@@ -202,6 +202,10 @@ impl Stored {
 
     pub(crate) const fn has_position(&self) -> bool {
         self.record.is_some()
+    }
+
+    pub(in crate::relay) fn position(&self) -> Option<Lsn> {
+        self.record.as_ref().map(|record| record.confirmed)
     }
 
     pub(in crate::relay) const fn has_checkpoint(&self) -> bool {

@@ -152,7 +152,7 @@ impl AwaitedTable {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{SlotUse, check_start, samples};
+    use super::super::{Checklist, samples};
     use super::*;
     use crate::model::registered_argument;
 
@@ -190,13 +190,10 @@ mod tests {
         fn waits(&self) -> bool {
             let waits = AwaitedTable::find(&self.facts, &self.first_start, &self.config).is_some();
 
-            let findings = check_start(
-                &self.facts,
-                &samples::stored(&self.facts.stream),
-                &self.first_start,
-                &self.config,
-                SlotUse::Unknown,
-            );
+            let stored = samples::stored(&self.facts.stream);
+            let checklist =
+                Checklist::strict(&self.facts, &stored, &self.first_start, &self.config);
+            let findings = checklist.around([]);
             let is_refused = findings
                 .iter()
                 .any(|finding| finding.severity == Severity::Error);

@@ -1,9 +1,8 @@
 //! Findings about a slot that has to be converted to pgoutput, as far as the catalog shows.
 
 use crate::config::PostgresSettings;
-use crate::model::finding::{Finding, FindingSubject};
+use crate::model::finding::Finding;
 use crate::model::{Cause, SlotName, advice, sql};
-use crate::relay::gaps::wal::Stored;
 use crate::relay::recovery_command::missing_events_command;
 use crate::source::postgres::{FirstStartFacts, SlotFacts, StreamFacts, slot_creation_statement};
 
@@ -27,20 +26,20 @@ pub(crate) fn unconverted_finding(slot: &SlotFacts, name: &SlotName) -> Finding 
         advice(
             "keep the slot, which has the undelivered events; `outboxd check FILE` prints the next step to convert it",
         ),
-    ).about(FindingSubject::UnconvertedSlot)
+    )
 }
 
 /// Reports a conversion that has begun. Its copy may be the only slot that has some events.
 pub(crate) fn check_unfinished_conversion(
     first_start: &FirstStartFacts,
-    stored: &Stored,
     config: &PostgresSettings,
 ) -> Option<Finding> {
     let copy = first_start.conversion_copy.as_ref()?;
     if copy.is_lost() {
-        // With its position on record, this is a lost slot like any other.
-        return (!stored.has_position())
-            .then(|| unusable_copy_finding("the server has invalidated it", config));
+        return Some(unusable_copy_finding(
+            "the server has invalidated it",
+            config,
+        ));
     }
 
     let name = &config.source.slot;

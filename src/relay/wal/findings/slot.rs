@@ -54,8 +54,7 @@ fn missing_slot_finding(
 ) -> Finding {
     let source = &config.source;
     let (name, publication) = (&source.slot, &source.publication);
-    let is_marked = stored.is_marked;
-    if slot_use == SlotUse::Unknown && (!is_marked || source.drop_on_stop) {
+    if !slot_use.expects_slot(stored, source) {
         if !source.drop_on_stop && stored.has_checkpoint() {
             return Finding::warning(
                 format!(
@@ -70,7 +69,7 @@ fn missing_slot_finding(
             "Replication slot {name} does not exist; `run` will create it on the first start."
         ));
     }
-    let evidence = match is_marked {
+    let evidence = match stored.is_marked {
         true if stored.is_apart() => "according to the connector's stored state".to_owned(),
         true => format!("according to the comment on publication {publication}"),
         false => "as this process has seen".to_owned(),
@@ -86,7 +85,7 @@ fn missing_slot_finding(
         );
     }
     if let Some(finding) =
-        check_copy(stream, stored, source).filter(|_| slot_use == SlotUse::Unknown)
+        check_copy(stream, stored, config).filter(|_| slot_use == SlotUse::Unknown)
     {
         return finding;
     }

@@ -3,7 +3,8 @@
 use std::fmt;
 
 use crate::model::{Fix, sql};
-use crate::source::postgres::StreamFacts;
+use crate::relay::gaps::wal::Stored;
+use crate::source::postgres::{SourceOptions, StreamFacts};
 
 /// Builds a SQL fix that lets future events reach the stream.
 ///
@@ -28,4 +29,11 @@ pub enum SlotUse {
     Unknown,
     /// This process has streamed from the slot.
     InThisProcess,
+}
+
+impl SlotUse {
+    /// Returns whether the slot should exist, so that its absence is a loss instead of a first start.
+    pub(crate) fn expects_slot(self, stored: &Stored, source: &SourceOptions) -> bool {
+        self == Self::InThisProcess || stored.is_marked && !source.drop_on_stop
+    }
 }

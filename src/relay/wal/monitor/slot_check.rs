@@ -122,14 +122,15 @@ impl SlotCheck {
         self.gaps
             .set_facts(facts, stored, findings::exclusions(facts, stored, config));
 
-        let checked =
-            findings::check_stream_isolated(facts, stored, config, SlotUse::InThisProcess);
+        let checked = findings::check_outboxes_isolated(facts, stored, config);
+        let mut all_findings = findings::check_slot(facts, stored, config, SlotUse::InThisProcess);
+        all_findings.extend(checked.findings);
         self.report_table_problems(checked.problems);
-        self.warning_log.log_warnings(&checked.findings);
+        self.warning_log.log_warnings(&all_findings);
 
         let error = self
             .schema_guard
-            .evaluate(&checked.findings, facts.slot.as_ref());
+            .evaluate(&all_findings, facts.slot.as_ref());
         let is_healthy = error.is_none();
         self.set_preflight_error(error);
 

@@ -2,7 +2,7 @@
 
 use super::state::State;
 use crate::model::{Lsn, SlotName};
-use crate::relay::wal::replace_lost_slot;
+use crate::relay::wal::{Move, apply_move};
 use crate::simulation::fault::Fault;
 use crate::simulation::milestone::Milestone;
 use crate::source::postgres::{ObservedSlot, SlotFacts, SlotSession, SourceError, SourceOptions};
@@ -164,5 +164,9 @@ pub(super) async fn resume(
     }
 
     let recovery = session.slot_facts(&source.slot.recovery()).await?;
-    replace_lost_slot(session, source, recovery.as_ref()).await
+    let change = match recovery {
+        Some(_) => Move::ResumeFromRecovery,
+        None => Move::ResumeAtEnd,
+    };
+    apply_move(session, source, change).await
 }

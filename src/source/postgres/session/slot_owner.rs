@@ -13,7 +13,7 @@ use crate::model::{ConnectorIdentity, PublicationName, SlotName};
 use crate::source::postgres::{APPLICATION_NAME, Database, SourceError, SourceOptions};
 
 /// What the database shows about a slot's connector. It is empty if the slot does not exist.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct SlotOwner {
     /// The server process that streams the slot to an outboxd instance.
     pub(crate) reader_pid: Option<i32>,

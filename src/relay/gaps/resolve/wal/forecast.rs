@@ -11,10 +11,10 @@ use crate::model::{Cause, GapPeriod, GapState, advice};
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{Gap, routing_hash};
 use crate::relay::gaps::resolve::outcome::GapOutcome;
-use crate::relay::gaps::wal::{Gaps, Stored, WalStore};
+use crate::relay::gaps::wal::{Gaps, Stored};
+use crate::relay::wal::Survey;
 use crate::relay::wal::findings::exclusions;
-use crate::relay::wal::{FormerPublication, FormerSlots};
-use crate::source::postgres::{Database, SourceError, StreamFacts};
+use crate::source::postgres::{Database, StreamFacts};
 
 const NEXT_STEP: &str = "keep the outbox's rows, and start outboxd unless it is running; once it \
                          delivers, it audits the period and prints the command that sends any missing events";
@@ -22,8 +22,6 @@ const NEXT_STEP: &str = "keep the outbox's rows, and start outboxd unless it is 
 #[derive(Debug, Default)]
 pub(crate) struct GapForecast {
     pub(crate) expected: Vec<ExpectedGap>,
-    /// Whether a position is stored, without which nothing can be foreseen.
-    pub(crate) has_position: bool,
 }
 
 /// A period that the next start will audit. It has no id yet.
@@ -42,12 +40,9 @@ pub(crate) struct ExpectedGap {
 }
 
 impl GapForecast {
-    pub(crate) async fn of_wal(
-        database: &Database,
-        store: &WalStore,
-        stream: &StreamFacts,
-        stored: &Stored,
-    ) -> Result<Self, Failure> {
+    /// The survey must have been [rehearsed](Survey::rehearse).
+    pub(crate) async fn of_wal(database: &Database, survey: &Survey) -> Result<Self, Failure> {
+        let (store, stream, stored) = (&survey.store, &survey.facts.stream, &survey.stored);
         let config = store.config();
         let detection = Gaps::detached(store);
         detection.set_facts(stream, stored, exclusions(stream, stored, config));
@@ -55,7 +50,10 @@ impl GapForecast {
 
         let bypass = find_bypass(stream, stored, config, &detection);
         let mut expected = Vec::from_iter(bypass.map(ExpectedGap::ongoing));
-        if !gaps.is_empty() && Box::pin(has_newer_state(database, store, stream, stored)).await? {
+        if survey
+            .inherits_gaps()
+            .is_some_and(|has_open_gap| has_open_gap || !gaps.is_empty())
+        {
             expected.push(ExpectedGap::undetermined(
                 "it will first take over the state of the former slot or publication",
             ));
@@ -65,10 +63,7 @@ impl GapForecast {
             }
         }
 
-        Ok(Self {
-            expected,
-            has_position: detection.slot_position().is_some(),
-        })
+        Ok(Self { expected })
     }
 }
 
@@ -99,20 +94,6 @@ fn find_bypass(
         }
     };
     Some(format!("Publication {name} {state}"))
-}
-
-/// Returns whether a start would first take over the state of another slot or publication.
-async fn has_newer_state(
-    database: &Database,
-    store: &WalStore,
-    stream: &StreamFacts,
-    stored: &Stored,
-) -> Result<bool, SourceError> {
-    let slots = FormerSlots::find_for_start(database, store, stream).await?;
-    Ok(slots.has_predecessor(stream, stored)
-        || FormerPublication::find(database, store, stream, stored)
-            .await?
-            .is_some())
 }
 
 impl ExpectedGap {

@@ -49,7 +49,7 @@ pub(in crate::relay) fn report_older_rows(config: &PostgresSettings, gaps: &Gaps
     tasks
 }
 
-/// Returns the warning for an [unread](crate::relay::wal::is_slot_unread) slot, if rows precede it.
+/// Returns the warning for an unread slot, if rows precede it.
 pub(crate) async fn check_older_rows(
     database: &Database,
     config: &PostgresSettings,

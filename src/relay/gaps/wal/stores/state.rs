@@ -50,12 +50,26 @@ pub(crate) struct State {
 }
 
 impl State {
+    #[cfg(test)]
+    pub(crate) fn in_comment(stored: Stored, source: &SourceOptions) -> Self {
+        Self {
+            is_marked_in_database: stored.is_marked,
+            stored,
+            place: Place::Publication(source.publication.clone()),
+            access: Access::Writable,
+        }
+    }
+
     pub(crate) fn is_writable(&self) -> bool {
         self.access == Access::Writable
     }
 
     pub(crate) const fn is_known(&self) -> bool {
         matches!(self.access, Access::Writable | Access::NoStore)
+    }
+
+    pub(crate) const fn is_unavailable(&self) -> bool {
+        matches!(self.access, Access::Unavailable(_))
     }
 
     /// Returns the state as far as it applies to the database with these facts. One that lacks the
