@@ -7,6 +7,7 @@ mod cleanup;
 mod confirmed_lsn;
 mod cutover;
 mod decoding;
+mod dumps;
 mod first_start;
 pub(crate) mod gap_matrix;
 mod gaps;

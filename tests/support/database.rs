@@ -2,11 +2,14 @@
 
 mod application;
 
+use std::path::Path;
+use std::process::Command;
 use std::sync::Mutex;
 use std::time::Instant;
 
 use tokio_postgres::{Client, NoTls};
 
+use super::outboxd::CommandOutput;
 use super::services::{Services, postgres_version};
 use super::{WAIT_TIMEOUT, eventually, sleep_poll_interval, topic};
 
@@ -69,6 +72,18 @@ impl TestDatabase {
     /// Opens an additional session.
     pub async fn open_session(&self) -> Client {
         connect(self.services.pg_port, &self.name).await
+    }
+
+    /// Runs one of the server's own programs, such as `pg_dump`, on this database.
+    pub async fn run_client(&self, program: &str, arguments: &[&str]) {
+        let directory = "SELECT setting FROM pg_config WHERE name = 'BINDIR'";
+        let directory = self.query_text(directory).await.unwrap();
+        let (port, name) = (self.services.pg_port, &self.name);
+        let url = format!("postgres://postgres:postgres@localhost:{port}/{name}");
+
+        let mut command = Command::new(Path::new(&directory).join(program));
+        let output = command.args(["--dbname", &url]).args(arguments).output();
+        CommandOutput::from_output(output.expect(program)).assert_exit(0, &[]);
     }
 
     pub async fn execute(&self, sql: &str) {

@@ -1,4 +1,4 @@
-//! Migrations and dumps of an outbox that keeps no rows, so that no audit can clear a gap.
+//! Migrations of an outbox that keeps no rows, so that no audit can clear a gap.
 
 use super::fixture::insert;
 use crate::log::gap_matrix::comment;
@@ -83,35 +83,4 @@ async fn publication_change_pages_only_if_it_shows_a_bypass() {
     run(&write_and_delete("lost")).await;
     run("ALTER $ ADD TABLE outbox").await;
     assert_eq!(open_gaps(&setup.start().await).await.len(), 2);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn database_built_from_a_dump_starts_after_the_printed_statement() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let (setup, name) = (Setup::new(&database), &database.name);
-    assert_eq!(setup.start().await.stop().await, 0);
-    database.wait_until_slot_is_free().await;
-    let sql = "SELECT quote_literal(obj_description(oid, 'pg_publication')) FROM pg_publication";
-    let stored = database.query_text(sql).await.unwrap();
-    let restore = format!(
-        "SELECT pg_drop_replication_slot('{name}'); DROP PUBLICATION {name}; DROP TABLE outbox; {OUTBOX_DDL}
-         CREATE PUBLICATION {name} FOR TABLE outbox; COMMENT ON PUBLICATION {name} IS {stored}"
-    );
-    database.execute(&restore).await;
-
-    let cause = "appears to have been built from a dump";
-    let output = setup.run_command("check", &[]);
-    output.assert_exit(3, &[cause]);
-    setup.spawn().wait_for_log(cause).await;
-    let start = output.stdout.find("DO $$").expect("a statement");
-    let end = output.stdout.rfind("$$;").expect("its end");
-    database.execute(&output.stdout[start..end + 2]).await;
-
-    let outboxd = setup.start().await;
-    database.execute(&write_and_delete("first")).await;
-    database.wait_until_confirmed().await;
-    assert_eq!(delivered_keys(&database), ["first-1"]);
-    let period = comment::wait_until_none_is_open(&database).await;
-    assert!(period.is_null() || postgres_version() < 15, "{period}");
-    assert!(!reports_gap(&outboxd.log()), "{}", outboxd.log());
 }
