@@ -2,11 +2,11 @@
 
 use super::fixture::insert;
 use crate::log::gap_matrix::comment;
-use crate::support::database::{OUTBOX_DDL, TestDatabase};
+use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::missing_events::{delivered_keys, open_gaps, reports_gap, wait_for_open_gap};
 use crate::support::outboxd::Setup;
-use crate::support::services::{Services, postgres_version};
+use crate::support::services::Services;
 
 fn write_and_delete(key: &str) -> String {
     format!("{}; DELETE FROM outbox", insert(key, 1))
