@@ -99,10 +99,18 @@ impl Setup<'_> {
     }
 
     pub(super) async fn apply(&self) -> Result<(), CommandError> {
-        let Self { config, output, .. } = *self;
         let (database, steps) = self.plan().await.map_err(CommandError::Failed)?;
+        self.apply_steps(&database, steps).await
+    }
+
+    async fn apply_steps(
+        &self,
+        database: &Database,
+        steps: Result<Vec<SetupStep>, String>,
+    ) -> Result<(), CommandError> {
+        let Self { config, output, .. } = *self;
         let steps = steps.map_err(CommandError::Preflight)?;
-        let problem = find_misspelt_table(&database, &steps).await;
+        let problem = find_misspelt_table(database, &steps).await;
         if let Some(problem) = problem.map_err(CommandError::failed)? {
             return Err(CommandError::Preflight(format!(
                 "nothing was changed: {problem}"
@@ -134,11 +142,10 @@ impl Setup<'_> {
             if step.kind == StepKind::OwnerInTopic {
                 let store = WalStore::for_setup(config);
                 store
-                    .replace_owner(&database)
+                    .replace_owner(database)
                     .await
                     .map_err(CommandError::failed)?;
-            } else if let Err(error) = self.run_statement(&database, &step.description, &sql).await
-            {
+            } else if let Err(error) = self.run_statement(database, &step.description, &sql).await {
                 let message = format!(
                     "could not set up {}: {error}; after a lock timeout, run it again; otherwise use --as with a privileged role, or have an administrator run the output of `outboxd setup`",
                     step.description
@@ -146,7 +153,7 @@ impl Setup<'_> {
                 return Err(CommandError::Failed(message));
             }
             if step.kind == StepKind::StatePublication {
-                let state = WalStore::for_setup(config).read(&database).await;
+                let state = WalStore::for_setup(config).read(database).await;
                 if !state.map_err(CommandError::failed)?.is_writable() {
                     output.line(&format_args!("skipped: {}", step.description));
                     output.line(&STORE_ADVICE);
@@ -181,32 +188,23 @@ impl Setup<'_> {
 
     pub(super) async fn resume(&self) -> Result<(), CommandError> {
         let (database, options) = self.connect_for_slot("--resume").await?;
-        let survey = survey(&database, self.config)
+        let config = self.config;
+        let mut current = survey(&database, config)
             .await
             .map_err(CommandError::failed)?;
-        resume::resume(&database, &options, &survey, self.output).await?;
-        if !survey.situation.is_new_copy() && survey.facts.role.is_some() {
-            return Ok(());
-        }
+        let is_copy = resume::is_new_copy(&database, &current).await;
+        let is_copy = is_copy.map_err(CommandError::failed)?;
 
-        // A dump has no roles, often has no privileges, and names the original's connector.
-        database
-            .release_claim()
-            .await
-            .map_err(CommandError::failed)?;
-        let request = SetupRequest {
-            login_url: self.request.login_url.clone(),
-            takes_over: true,
-            ..*self.request
-        };
-        Box::pin(
-            Setup {
-                request: &request,
-                ..*self
-            }
-            .apply(),
-        )
-        .await
+        // A dump has no roles, and often no privileges. The slot comes last, so that a failure can be retried.
+        if is_copy {
+            let steps = Box::pin(self.plan_for_slot(&database)).await;
+            let steps = steps.map_err(CommandError::failed)?;
+            self.apply_steps(&database, steps).await?;
+            current = survey(&database, config)
+                .await
+                .map_err(CommandError::failed)?;
+        }
+        resume::resume(&database, &options, &current, is_copy, self.output).await
     }
 
     pub(super) async fn convert_slot(&self) -> Result<(), CommandError> {
@@ -294,7 +292,7 @@ impl Setup<'_> {
     ) -> Result<Result<Vec<SetupStep>, String>, SourceError> {
         let Self { config, output, .. } = *self;
         let mut survey = survey(database, config).await?;
-        // The other trials log in with the connector's role, which may not exist yet.
+        // The other trials decode the slot with the connector's role, which may not exist yet.
         for trial in [
             Trial::Predecessor,
             Trial::FormerPublication,
@@ -311,7 +309,7 @@ impl Setup<'_> {
         } = &survey;
 
         let warnings = state.wait().into_iter().chain(survey.publication_finding());
-        for warning in warnings {
+        for warning in warnings.chain(survey.unknown.iter().cloned()) {
             output.notice(&format_args!("warning: {}", warning.what));
         }
         if situation.slots.recovery.exists() && !situation.slots.configured.has_position() {
@@ -326,7 +324,8 @@ impl Setup<'_> {
         ) {
             return Ok(Err(refusal));
         }
-        if situation.is_slot_lost() || situation.slots.configured == Slot::Foreign {
+        let resumes = self.request.resumes;
+        if situation.is_slot_lost() && !resumes || situation.slots.configured == Slot::Foreign {
             let reasons = Vec::from_iter(survey.slot_findings().iter().map(Finding::to_string));
             return Ok(Err(reasons.join(". Also: ")));
         }
@@ -334,7 +333,9 @@ impl Setup<'_> {
         let rows = inspect_rows(database, &survey).await?;
         let notices = Box::pin(slot::describe_unread_slot(database, &survey)).await;
         Ok(plan_steps(Some(facts), &rows, config).map(|mut steps| {
-            if !situation.needs_conversion && !rows.is_snapshot_due {
+            if resumes {
+                steps.retain(|step| step.kind != StepKind::Slot);
+            } else if !situation.needs_conversion && !rows.is_snapshot_due {
                 steps.extend(owner::plan_owner_step(owner, facts, &survey.store));
             }
             steps.extend(notices);

@@ -90,19 +90,19 @@ async fn fetch_status(
         Ok(forecast) => forecast.expected,
         Err(error) => vec![ExpectedGap::undetermined(&error.to_string())],
     };
+    let mut is_claimed = false;
+    if facts.stream.slot.is_none() {
+        let claimant = database.slot_claimant(&source.slot).await;
+        let claimant = claimant.or_unknown("for a running snapshot", &mut unchecked)?;
+        is_claimed = claimant.flatten().is_some();
+    }
     let has_bypass = expected.iter().any(ExpectedGap::is_ongoing);
-    let mut problems = collect_problems(&survey, outcome, has_bypass);
+    let mut problems = collect_problems(&survey, outcome, is_claimed, has_bypass);
     problems.extend(standby_finding);
 
     let mut status = SlotStatus::new(&survey, problems, pending, oldest);
     status.add_expected_gaps(expected);
 
-    let mut is_claimed = false;
-    if !status.exists {
-        let claimant = database.slot_claimant(&source.slot).await;
-        let claimant = claimant.or_unknown("for a running snapshot", &mut unchecked)?;
-        is_claimed = claimant.flatten().is_some();
-    }
     status.add_first_start(&survey, is_claimed);
 
     let omitted = check_omitted_operations(&facts.stream, source);
@@ -318,7 +318,12 @@ impl SlotStatus {
 
 /// Returns the slot's warnings, and the reasons for which `run` refuses. If the forecast `has_bypass`, it
 /// already says what is wrong with the publication.
-fn collect_problems(survey: &Survey, outcome: Outcome, has_bypass: bool) -> Vec<Finding> {
+fn collect_problems(
+    survey: &Survey,
+    outcome: Outcome,
+    is_claimed: bool,
+    has_bypass: bool,
+) -> Vec<Finding> {
     if let Some(refusal) = survey.exclusive_finding(outcome) {
         return vec![refusal];
     }
@@ -334,8 +339,8 @@ fn collect_problems(survey: &Survey, outcome: Outcome, has_bypass: bool) -> Vec<
             .filter(|_| !state.is_known()),
     );
 
-    // A stream that has begun no longer depends on the server's limits or the role's privileges.
-    let is_read = survey.facts.stream.slot.iter().any(|slot| slot.active);
+    // A stream or snapshot that has begun no longer depends on the server's limits or the role's privileges.
+    let is_read = is_claimed || survey.facts.stream.slot.iter().any(|slot| slot.active);
     let of_server = checklist.of_server.iter().filter(|_| !is_read);
     let mut of_outboxes = checklist.of_outboxes.clone();
     of_outboxes.retain(|finding| !has_bypass || finding.cause != Some(Cause::TableNotCaptured));

@@ -91,7 +91,7 @@ impl<'c> Bookmark<'c> {
             Survey::for_command(database, &WalStore::for_command(config), facts).await?;
         survey.try_or_note(database, Trial::Predecessor).await;
 
-        if survey.situation.has_events_elsewhere() {
+        if survey.situation.may_have_waiting_events() {
             tracing::warn!(
                 "Replication slot {slot} is missing or lost, but events may be waiting in another slot of the \
                  connector. `outboxd check` shows the next step."

@@ -92,6 +92,7 @@ impl Handover {
         };
         obstacles.extend(check_role_exists(&survey.facts, config));
         obstacles.retain(|finding| finding.severity == Severity::Error);
+        obstacles.append(&mut survey.unknown);
         let mut handover = Self {
             adoption: Adoption {
                 server: database.server().to_string(),

@@ -82,21 +82,33 @@ impl Convertibility {
         // Another plug-in also yields the operations that the publication has always omitted.
         let has_all_operations = check_omitted_operations(stream, options).is_none();
         if has_all_operations && is_publication_older(database, options, stream).await? {
-            return Ok(Self::judge(None, trial.decode(&options.slot, &[]).await?));
+            return Ok(Self::of_decoding(trial.decode(&options.slot, &[]).await?));
         }
 
         let limit = scale_interval(OPEN_TRANSACTION_WAIT);
         let open_transaction = trial.wait_for_open_transactions(limit).await?;
-        let decoding = trial.decode(&options.slot, &stream.tables).await?;
-        Ok(Self::judge(open_transaction, decoding))
+        Self::judge(
+            open_transaction,
+            trial.decode(&options.slot, &stream.tables),
+        )
+        .await
     }
 
-    /// Judges a trial. It says nothing about a transaction from before the publication that was still open.
-    fn judge(open_transaction: Option<String>, decoding: Decoding) -> Self {
-        match (open_transaction, decoding) {
-            (Some(transaction), _) => Self::OpenTransaction(transaction),
-            (None, Decoding::Complete) => Self::Ready,
-            (None, Decoding::Fails | Decoding::OmitsEvents) => Self::Behind,
+    /// Decodes the slot, unless a transaction from before the publication is open, which that would miss.
+    async fn judge(
+        open_transaction: Option<String>,
+        decoding: impl Future<Output = Result<Decoding, SourceError>>,
+    ) -> Result<Self, SourceError> {
+        match open_transaction {
+            Some(transaction) => Ok(Self::OpenTransaction(transaction)),
+            None => decoding.await.map(Self::of_decoding),
+        }
+    }
+
+    const fn of_decoding(decoding: Decoding) -> Self {
+        match decoding {
+            Decoding::Complete => Self::Ready,
+            Decoding::Fails | Decoding::OmitsEvents => Self::Behind,
         }
     }
 
@@ -319,13 +331,18 @@ pub(super) async fn limit_trial<T>(
 mod tests {
     use super::*;
 
-    #[test]
-    fn slot_is_ready_only_if_the_trial_has_seen_every_transaction() {
-        let open = || Some("transaction 7".to_owned());
-        for decoding in [Decoding::Complete, Decoding::Fails, Decoding::OmitsEvents] {
-            let is_ready = |open| Convertibility::judge(open, decoding) == Convertibility::Ready;
-            assert_eq!(is_ready(None), decoding == Decoding::Complete);
-            assert!(!is_ready(open()));
+    #[tokio::test]
+    async fn slot_is_ready_only_if_the_trial_has_seen_every_transaction() {
+        for (open, decoding, is_ready) in [
+            (None, Some(Decoding::Complete), true),
+            (Some("transaction 7"), Some(Decoding::Complete), false),
+            (None, Some(Decoding::OmitsEvents), false),
+            (None, Some(Decoding::Fails), false),
+            (None, None, false),
+        ] {
+            let trial = async { decoding.ok_or(SourceError::NotYet(String::new())) };
+            let result = Convertibility::judge(open.map(str::to_owned), trial).await;
+            assert_eq!(matches!(result, Ok(Convertibility::Ready)), is_ready);
         }
     }
 }

@@ -416,11 +416,16 @@ impl Situation {
         self.slots.configured == Slot::Lost || !may_be_copy && self.history.may_be_same_system
     }
 
-    /// Returns whether events may be waiting in another slot than the configured one, which is gone.
-    pub(crate) fn has_events_elsewhere(&self) -> bool {
+    /// Returns whether any slot may have waiting events.
+    pub(crate) fn may_have_waiting_events(&self) -> bool {
         let slots = self.slots;
-        let others = [slots.holding, slots.recovery, slots.conversion_copy];
-        others.into_iter().any(Slot::has_position)
+        let all = [
+            slots.configured,
+            slots.holding,
+            slots.recovery,
+            slots.conversion_copy,
+        ];
+        all.into_iter().any(Slot::has_position)
             || matches!(
                 self.answers.predecessor,
                 Predecessor::Usable | Predecessor::Unknown
@@ -464,9 +469,9 @@ impl Situation {
         })
     }
 
-    /// Returns whether the state came with a dump, and nothing shows that this database has had a slot.
-    pub(crate) fn is_new_copy(&self) -> bool {
-        self.record.is_from_dump && self.slots == Slots::default()
+    /// Returns whether the state describes other tables, and `setup --resume` would create the first slot.
+    pub(crate) fn may_be_new_copy(&self) -> bool {
+        self.record.is_from_dump && self.slots == Slots::default() && self.resumption().is_ok()
     }
 
     /// Returns the step of `setup --convert-slot`. The copy lasts until the final slot exists and is no

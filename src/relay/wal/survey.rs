@@ -35,7 +35,7 @@ pub(crate) struct Survey {
     pub(super) former_publication: Option<FormerPublication>,
     /// What the trials of the slot have found.
     of_trials: Vec<Finding>,
-    /// The trials that have failed in a [rehearsal](Self::rehearse).
+    /// The questions that failed trials have left open.
     pub(crate) unknown: Vec<Finding>,
 }
 
@@ -217,19 +217,15 @@ impl Survey {
         Ok(())
     }
 
-    /// Returns whether a start would first take over the state of another slot or publication, and
-    /// whether that state has an open gap.
-    pub(crate) fn inherits_gaps(&self) -> Option<bool> {
+    /// Returns the state of another slot or publication that a start would first take over.
+    pub(crate) fn inherited_state(&self) -> Option<&Stored> {
         let of_slot = self
             .former_slots
             .inherited_state(&self.facts.stream, &self.stored);
-        let of_publication = self
+        of_slot.or(self
             .former_publication
             .as_ref()
-            .map(|former| &former.stored);
-        of_slot
-            .or(of_publication)
-            .map(|stored| !stored.gaps.open.is_empty())
+            .map(|former| &former.stored))
     }
 
     /// Explains a refusal beside which nothing may be reported, because other fixes would give up events

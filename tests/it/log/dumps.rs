@@ -44,11 +44,15 @@ async fn resume(copy: &TestDatabase, setup: &mut Setup) {
     let (port, name) = (copy.services.pg_port, &copy.name);
     let admin = format!("postgres://postgres:postgres@localhost:{port}/{name}");
     let refused = setup.run_command("setup", &["--apply", "--as", &admin]);
-    refused.assert_exit(3, &["--apply --resume"]);
+    refused.assert_exit(3, &[]);
+    assert!(refused.stderr.contains("--apply --resume"), "{refused}");
     assert_eq!(slots(copy).await, None);
 
-    let resumed = setup.run_command("setup", &["--apply", "--resume", "--as", &admin]);
-    resumed.assert_exit(0, &[]);
+    // It can be repeated.
+    for _ in 0..2 {
+        let resumed = setup.run_command("setup", &["--apply", "--resume", "--as", &admin]);
+        resumed.assert_exit(0, &[]);
+    }
     setup.run_command("check", &[]).assert_exit(0, &[]);
 }
 

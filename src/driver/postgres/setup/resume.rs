@@ -6,11 +6,21 @@ use crate::relay::wal::findings::check_recovery_slot_left;
 use crate::relay::wal::{Move, ResumeRefusal, Survey, apply_move};
 use crate::source::postgres::{Database, SourceError, SourceOptions, state_removal_sql};
 
+/// Returns whether the database was built from a dump, and has yet to get its first slot.
+pub(super) async fn is_new_copy(database: &Database, survey: &Survey) -> Result<bool, SourceError> {
+    if !survey.situation.may_be_new_copy() {
+        return Ok(false);
+    }
+    let now = database.observe(&survey.config().source, &[]).await?;
+    Ok(survey.stored.is_from_other_catalog(&now))
+}
+
 /// Resumes a connector. The session must have claimed the slot, and `options` must be its login.
 pub(super) async fn resume(
     database: &Database,
     options: &SourceOptions,
     survey: &Survey,
+    is_copy: bool,
     output: &dyn Output,
 ) -> Result<(), CommandError> {
     let name = &options.slot;
@@ -48,42 +58,46 @@ pub(super) async fn resume(
     };
     output.line(&format_args!("done: replication slot {name}, at {start}"));
 
-    let is_new = survey.situation.is_new_copy()
-        && forget_original(database, options, survey)
+    let is_new = is_copy
+        && adopt_copy(database, options, survey)
             .await
             .map_err(CommandError::failed)?;
     output.line(&match is_new {
-        true => "    The outbox has never had a row in this database, so the copied state and its gaps were removed.\n    \
+        true => "    The outbox has never had a row in this database, so the state that the dump has copied was removed.\n    \
                  If this database replaces the original, events that were waiting there are not sent.",
         false => "    A running connector resumes within 30 s, and then audits the gap. Start one that has exited.",
     });
     Ok(())
 }
 
-/// Removes the state that a dump has copied, if there is no row to audit. The slot must exist, so that it
-/// has any later row. Returns whether the state is gone.
-async fn forget_original(
+/// Makes this connector the slot's, and removes the copied state if it has no open gap and there is no row
+/// to audit. The slot must exist, so that it has any later row. Returns whether that state is gone.
+///
+/// A relay that starts at this very moment stores a gap, which is merely unnecessary.
+async fn adopt_copy(
     database: &Database,
     options: &SourceOptions,
     survey: &Survey,
 ) -> Result<bool, SourceError> {
     let outboxes = survey.facts.stream.tables.iter();
     let tables = Vec::from_iter(outboxes.map(|outbox| outbox.table.id));
-    let slots = std::slice::from_ref(&options.slot);
+    let is_unused = database.unused_tables(&tables).await?.len() == tables.len();
 
-    let mut publications = database.commented_publications().await?;
-    publications.retain(|publication| publication.has_state_of(slots));
-    let may_remove = publications.iter().all(|publication| publication.is_owned);
-    if !may_remove || database.unused_tables(&tables).await?.len() < tables.len() {
-        return Ok(false);
+    if is_unused && survey.stored.gaps.open.is_empty() {
+        let slots = std::slice::from_ref(&options.slot);
+        for publication in database.commented_publications().await? {
+            if publication.is_owned && publication.has_state_of(slots) {
+                let options = options.with_publication(&publication.name);
+                let statement = state_removal_sql(&options, slots, false);
+                database.remove_state(&options, &statement).await?;
+            }
+        }
     }
 
-    for publication in publications {
-        let options = options.with_publication(&publication.name);
-        let statement = state_removal_sql(&options, slots, false);
-        database.remove_state(&options, &statement).await?;
-    }
-    Ok(true)
+    let store = &survey.store;
+    store.record_owner(database, true).await?;
+    store.mark_slot(database).await?;
+    Ok(!store.read(database).await?.stored.has_position())
 }
 
 fn describe_refusal(refusal: ResumeRefusal, survey: &Survey) -> CommandError {

@@ -7,7 +7,7 @@
 use postgres_protocol::escape::escape_literal;
 
 use super::statements::RowFacts;
-use super::step::{SetupStep, as_owner, extract_statement, notice, step};
+use super::step::{SetupStep, StepKind, as_owner, extract_statement, notice, step};
 use crate::config::PostgresSettings;
 use crate::model::TableName;
 use crate::relay::check_older_rows;
@@ -69,6 +69,19 @@ pub(super) async fn describe_unread_slot(database: &Database, survey: &Survey) -
 }
 
 pub(super) fn plan_steps(
+    facts: Option<&Facts>,
+    tables: &[&TableName],
+    rows: &RowFacts,
+    config: &PostgresSettings,
+) -> Vec<SetupStep> {
+    let mut steps = plan_slot_and_marker(facts, tables, rows, config);
+    for step in &mut steps {
+        step.kind = StepKind::Slot;
+    }
+    steps
+}
+
+fn plan_slot_and_marker(
     facts: Option<&Facts>,
     tables: &[&TableName],
     rows: &RowFacts,

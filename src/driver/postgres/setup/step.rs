@@ -22,6 +22,8 @@ pub(super) struct SetupStep {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum StepKind {
     Statement,
+    /// It creates or marks the slot.
+    Slot,
     /// It creates the state publication. Its statement also succeeds if that is not allowed, so the
     /// result must be checked.
     StatePublication,

@@ -75,8 +75,8 @@ pub(super) async fn forecast(config: &PostgresSettings) -> Result<GapForecast, F
     );
     let is_explained = !survey.stored.gaps.open.is_empty()
         || forecast.expected.iter().any(|gap| !gap.is_routine());
-    if is_undetermined && !is_explained {
-        let reason = "it will be refused; `outboxd check FILE` says why";
+    if (is_undetermined || !survey.unknown.is_empty()) && !is_explained {
+        let reason = "it will be refused, or cannot be examined; `outboxd check FILE` says why";
         forecast.expected.push(ExpectedGap::undetermined(reason));
     }
     Ok(forecast)

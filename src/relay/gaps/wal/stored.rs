@@ -23,8 +23,8 @@ use super::first_start::FirstStartNote;
 use crate::model::{ConnectorIdentity, Lsn, Operations, SlotName};
 use crate::relay::gaps::ledger::{GapBoundary, GapLedger, KnownTables};
 use crate::source::postgres::{
-    PublicationFacts, PublicationFingerprint, SlotRecord, SourceOptions, owner_record_prefix,
-    slot_mark,
+    Observation, PublicationFacts, PublicationFingerprint, SlotRecord, SourceOptions,
+    owner_record_prefix, slot_mark,
 };
 
 /// Everything that is stored about one slot.
@@ -210,6 +210,19 @@ impl Stored {
 
     pub(in crate::relay) const fn has_checkpoint(&self) -> bool {
         self.gaps.checkpoint.is_some()
+    }
+
+    /// Returns whether this is known to have been written for another publication than the observed one.
+    /// A dump creates it anew, but a migration of the outbox does not.
+    pub(crate) fn is_from_other_catalog(&self, now: &Observation) -> bool {
+        let checkpoint = self.gaps.checkpoint.as_ref();
+        let known = checkpoint.and_then(|checkpoint| checkpoint.fingerprint.as_ref());
+        let mut publications = known.zip(now.publication.as_ref()).into_iter();
+        publications.any(|(known, found)| known.publication.0 != found.fingerprint.publication.0)
+            || self
+                .record
+                .iter()
+                .any(|record| record.reads.system != now.reads.system)
     }
 
     /// Returns whether a first start has begun, and has yet to reach its first checkpoint.

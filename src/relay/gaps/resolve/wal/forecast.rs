@@ -51,8 +51,8 @@ impl GapForecast {
         let bypass = find_bypass(stream, stored, config, &detection);
         let mut expected = Vec::from_iter(bypass.map(ExpectedGap::ongoing));
         if survey
-            .inherits_gaps()
-            .is_some_and(|has_open_gap| has_open_gap || !gaps.is_empty())
+            .inherited_state()
+            .is_some_and(|former| !former.gaps.open.is_empty() || !gaps.is_empty())
         {
             expected.push(ExpectedGap::undetermined(
                 "it will first take over the state of the former slot or publication",
