@@ -22,6 +22,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::error::Elapsed;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tracing::Instrument as _;
 
 use catalog::CatalogRequest;
 pub(super) use catalog::MonitorCatalog;
@@ -107,7 +108,7 @@ impl ServerMonitor {
             preflight_error_tx,
         );
         let mut tasks = JoinSet::new();
-        tasks.spawn(gaps.clone().sync_topic());
+        tasks.spawn(gaps.clone().sync_topic().in_current_span());
         let task = MonitorTask {
             config,
             status: status.clone(),
@@ -122,7 +123,7 @@ impl ServerMonitor {
             standbys: StandbyPoll::new(stall_reason_tx),
             facts_cache: None,
         };
-        tasks.spawn(task.run(request_rx));
+        tasks.spawn(task.run(request_rx).in_current_span());
 
         Self {
             disconnect,
