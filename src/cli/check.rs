@@ -197,29 +197,33 @@ pub(super) fn report_findings(subject: &str, findings: &[Finding]) -> TerminalRe
     findings.sort_by_key(|finding| Reverse(finding.severity));
     let mut passed = Vec::new();
     for finding in findings {
-        let text = spell(finding.what.clone());
-        let tone = match finding.severity {
-            Severity::Ok => {
-                passed.push(format!("ok: {text}"));
-                continue;
-            }
-            Severity::Unknown => Tone::Neutral,
-            Severity::Warning => Tone::Warning,
-            Severity::Wait | Severity::Error => Tone::Bad,
-        };
-        let fix = finding.mend.clone().map(|fix| match fix {
-            Fix::Sql(sql) => Fix::Sql(spell(sql)),
-            Fix::Do(action) => Fix::Do(spell(action)),
-        });
-        report.problems.push(Diagnostic {
-            fix,
-            ..Diagnostic::new(tone, label(finding.severity), text)
-        });
+        match finding.severity {
+            Severity::Ok => passed.push(format!("ok: {}", spell(finding.what.clone()))),
+            _ => report.problems.push(to_diagnostic(finding)),
+        }
     }
 
     let summary = format!("{} passed", quantity(passed.len(), "check", "checks"));
     report.set_passed(summary, passed);
     report
+}
+
+/// Returns a finding for a terminal, labelled with its severity.
+pub(super) fn to_diagnostic(finding: &Finding) -> Diagnostic {
+    let tone = match finding.severity {
+        Severity::Ok => Tone::Good,
+        Severity::Unknown => Tone::Neutral,
+        Severity::Warning => Tone::Warning,
+        Severity::Wait | Severity::Error => Tone::Bad,
+    };
+    let fix = finding.mend.clone().map(|fix| match fix {
+        Fix::Sql(sql) => Fix::Sql(spell(sql)),
+        Fix::Do(action) => Fix::Do(spell(action)),
+    });
+    Diagnostic {
+        fix,
+        ..Diagnostic::new(tone, label(finding.severity), spell(finding.what.clone()))
+    }
 }
 
 fn print_text(findings: &[Finding], verdict: &CommandVerdict) {

@@ -70,7 +70,7 @@ impl ReportArgs {
         let driver = driver::select(config);
         print_verbatim(&format_args!("# {}\n", driver.wording().status_heading));
         match driver.status(false, &Terminal).await {
-            Ok(summary) => print_verbatim(&summary.text),
+            Ok(summary) => print_verbatim(&summary.details),
             Err(error) => print_verbatim(&format_args!("unknown: {}\n", error.message())),
         }
         print_verbatim(&"# Running process\n");

@@ -9,11 +9,12 @@ use clap::Args;
 use serde_json::json;
 
 use super::config_args::ConfigArgs;
-use super::terminal::{Detail, Diagnostic, Screen, TerminalReport, Tone};
+use super::terminal::{Diagnostic, Screen, TerminalReport, Tone};
 use super::verdict::{CommandVerdict, InstanceArgs, describe};
 use super::{Exit, Terminal, print_data, print_line, print_verbatim, run_command};
 use crate::config::Connector;
-use crate::driver::{self, CommandError, Output as _};
+use crate::driver::{self, CommandError, Output as _, Remark};
+use crate::model::finding::Severity;
 use crate::model::{Cause, Fix};
 use crate::spelling::spell;
 use progress::Progress;
@@ -63,9 +64,9 @@ impl StatusArgs {
         };
         if verdict.is_unknown() && driver::would_fall_back(config).await {
             summary.causes.push(Cause::ExactlyOnceFallback);
-            summary.text.push_str(
-                "\n\nExactly-once delivery is unavailable, so events are delivered at least once; run outboxd check FILE for the reason.",
-            );
+            let text = "Exactly-once delivery is unavailable, so events are delivered at least once; run outboxd check FILE for the reason.";
+            let remark = Remark::Prose(Severity::Warning, text.to_owned());
+            summary.details.remarks.push(remark);
         }
 
         let progress = Progress::new(summary.backlog, verdict.activity.take());
@@ -102,13 +103,14 @@ impl StatusArgs {
             }
             print_verbatim(&format_args!("{:#}", summary.json));
         } else if let Some(screen) = Screen::stdout() {
-            let mut report = report_progress(&verdict, &progress, is_healthy);
-            overview::add_source(
-                &mut report,
-                &summary.text,
-                &summary.json,
-                summary.is_healthy,
-            );
+            let tone = match is_healthy {
+                true => verdict.tone(),
+                false => Tone::Bad,
+            };
+            let mut report = TerminalReport::new(tone, verdict.headline());
+            report.problems.extend(verdict.diagnostics());
+            overview::add_details(&mut report, &progress.to_details());
+            overview::add_details(&mut report, &summary.details);
             let unread_events = unread_events.map(|text| Diagnostic::new(Tone::Bad, "error", text));
             report.problems.extend(unread_events);
             if !is_healthy && upgrade.is_none() {
@@ -127,8 +129,8 @@ impl StatusArgs {
             upgrade.iter().for_each(|upgrade| print_line(&upgrade.text));
         } else {
             print_line(&format_args!("verdict         {}", verdict.headline()));
-            print_line(&format_args!("{}\n", progress.to_text()));
-            print_line(&summary.text);
+            print_line(&format_args!("{}\n", progress.to_details()));
+            print_line(&summary.details);
             if let Some(text) = unread_events {
                 print_line(&format_args!("\n{text}"));
             }
@@ -143,32 +145,6 @@ impl StatusArgs {
             false => Ok(Exit::Failed),
         }
     }
-}
-
-/// Starts the report for a terminal with what the running instance says.
-fn report_progress(
-    verdict: &CommandVerdict,
-    progress: &Progress,
-    is_healthy: bool,
-) -> TerminalReport {
-    let tone = if is_healthy {
-        verdict.tone()
-    } else {
-        Tone::Bad
-    };
-    let mut report = TerminalReport::new(tone, verdict.headline());
-    report.problems.extend(verdict.diagnostics());
-
-    for line in progress.to_text().lines() {
-        // Only the instance knows these, and the verdict already says that it does not respond.
-        let is_repetition = line.ends_with("  unknown") && !line.starts_with("delay");
-        report.details.push(if is_repetition {
-            Detail::Optional(line.to_owned())
-        } else {
-            Detail::Essential(line.to_owned())
-        });
-    }
-    report
 }
 
 /// Names the next step after a failure that nothing explains, such as a slot that was never created.

@@ -1,6 +1,10 @@
 //! The form in which every source reports its status.
 
+mod details;
+
 use serde::{Serialize, Serializer};
+
+pub(crate) use details::{Details, Field, Remark, TableFields};
 
 use super::CommandError;
 use crate::model::finding::Finding;
@@ -10,9 +14,9 @@ use crate::relay::PreflightError;
 
 /// A connector's status, ready to print.
 pub(crate) struct Summary {
-    pub(crate) text: String,
+    pub(crate) details: Details,
     pub(crate) json: serde_json::Value,
-    /// The causes of the problems that `text` describes.
+    /// The causes of the problems that `details` describes.
     pub(crate) causes: Vec<Cause>,
     /// The blockers that the database itself shows.
     pub(crate) blockers: Vec<BlockerView>,
@@ -41,14 +45,14 @@ pub(crate) struct UpgradeCheck {
 impl Summary {
     pub(super) fn new(
         status: &impl Serialize,
-        text: String,
+        details: Details,
         (is_healthy, causes): (bool, Vec<Cause>),
         backlog: SourceBacklog,
         upgrade: Option<UpgradeCheck>,
     ) -> Result<Self, CommandError> {
         let json = serde_json::to_value(status).map_err(CommandError::failed)?;
         Ok(Self {
-            text,
+            details,
             json,
             causes,
             blockers: Vec::new(),

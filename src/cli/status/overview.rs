@@ -1,134 +1,132 @@
 //! Arranges a source's status for a terminal: its problems first, and then its fields.
 
-use serde_json::Value;
-
-use crate::cli::terminal::{Detail, Diagnostic, TerminalReport, Tone};
-use crate::model::Fix;
+use crate::cli::check;
+use crate::cli::terminal::{Detail, Diagnostic, TerminalReport};
+use crate::driver::{Details, Field, Remark, TableFields};
+use crate::model::ProblemSeverity;
+use crate::model::finding::{Finding, Severity};
 use crate::spelling::spell;
 
-/// The width of a field's name in the text of every source.
-const NAME_WIDTH: usize = 16;
-
-/// The fields that only matter to somebody who is investigating.
-const OPTIONAL_FIELDS: [&str; 9] = [
-    "slot  ",
-    "confirmed ",
-    "unread WAL ",
-    "wal_status      reserved",
-    "binlog          from",
-    "change table ",
-    "captured ",
-    "retention ",
-    "standby ",
-];
-
-/// Adds the text and the JSON form of a source's status to a report.
-pub(super) fn add_source(report: &mut TerminalReport, text: &str, json: &Value, is_healthy: bool) {
-    let mut paragraphs = text.split("\n\n");
-    let fields = paragraphs.next().unwrap_or_default();
-    for field in fold_tables(fields) {
-        let is_optional = OPTIONAL_FIELDS.iter().any(|name| field.starts_with(name));
-        report.details.push(if is_optional {
-            Detail::Optional(spell(field))
-        } else {
-            Detail::Essential(spell(field))
+pub(super) fn add_details(report: &mut TerminalReport, details: &Details) {
+    let mut fields = match &details.tables[..] {
+        [table] => table.to_fields(),
+        tables => fold_tables(tables),
+    };
+    fields.extend_from_slice(&details.fields);
+    for field in fields {
+        let line = spell(field.to_string());
+        report.details.push(match field.is_minor {
+            true => Detail::Optional(line),
+            false => Detail::Essential(line),
         });
     }
 
-    let is_listed = |key: &str, paragraph: &str| {
-        let list = json.get(key).and_then(Value::as_array);
-        list.is_some_and(|list| list.iter().any(|item| item.as_str() == Some(paragraph)))
-    };
-    for paragraph in paragraphs {
-        let (tone, label) = if is_healthy || is_listed("warnings", paragraph) {
-            (Tone::Warning, "warning")
-        } else {
-            (Tone::Bad, "error")
-        };
-        report.problems.push(to_diagnostic(tone, label, paragraph));
-    }
+    let remarks = details.remarks.iter();
+    report.problems.extend(remarks.map(to_diagnostic));
 }
 
-/// Puts any SQL of a finding's single-line form back on a line of its own.
-fn to_diagnostic(tone: Tone, label: &'static str, paragraph: &str) -> Diagnostic {
-    let paragraph = spell(paragraph.to_owned());
-    match paragraph.split_once("; to fix it: ") {
-        Some((text, sql)) if !sql.contains('\n') => Diagnostic {
-            fix: Some(Fix::Sql(sql.to_owned())),
-            ..Diagnostic::new(tone, label, format!("{text}. To fix it:"))
+fn to_diagnostic(remark: &Remark) -> Diagnostic {
+    let mut finding = match remark {
+        Remark::Finding(finding) => finding.clone(),
+        Remark::Prose(severity, text) => Finding {
+            severity: *severity,
+            ..Finding::ok(text)
         },
-        _ => Diagnostic::new(tone, label, paragraph),
+    };
+
+    // A finding's severity says whether `run` can start, which it can despite late rows or a gap.
+    let cause = finding.cause;
+    if cause.is_some_and(|cause| cause.severity() == ProblemSeverity::Page) {
+        finding.severity = Severity::Error;
     }
+    check::to_diagnostic(&finding)
 }
 
-/// Returns the fields. If they describe several polled tables, each of those gets one line, and an
-/// instance that serves them all is named once.
-fn fold_tables(fields: &str) -> Vec<String> {
-    let is_table = |line: &str| line.starts_with("table ");
-    let table_count = fields.lines().filter(|line| is_table(line)).count();
-    if table_count < 2 {
-        return fields.lines().map(str::to_owned).collect();
-    }
+/// Gives each polled table one line, and names an instance that serves several of them once.
+fn fold_tables(tables: &[TableFields]) -> Vec<Field> {
+    let mut fields = Vec::new();
+    let mut instances: Vec<(&Field, Vec<&str>)> = Vec::new();
+    for table in tables {
+        let mut line = table.name.clone();
+        for count in &table.counts {
+            line += &format!("; {} {}", count.name, count.value);
+        }
+        fields.push(Field::new("table", line));
 
-    let mut tables: Vec<String> = Vec::new();
-    let mut instances: Vec<(&str, Vec<&str>)> = Vec::new();
-    let mut table_name = "";
-    for line in fields.lines() {
-        let (name, value) = line.split_at_checked(NAME_WIDTH).unwrap_or((line, ""));
-        if is_table(line) {
-            table_name = value;
-            tables.push(line.to_owned());
-        } else if !matches!(name.trim_end(), "published by" | "standby") {
-            if let Some(table) = tables.last_mut() {
-                *table += &format!("; {} {value}", name.trim_end());
+        for instance in &table.instances {
+            match instances.iter_mut().find(|(seen, _)| *seen == instance) {
+                Some((_, served)) => served.push(&table.name),
+                None => instances.push((instance, vec![&table.name])),
             }
-        } else if let Some((_, served)) = instances.iter_mut().find(|(seen, _)| *seen == line) {
-            served.push(table_name);
-        } else {
-            instances.push((line, vec![table_name]));
         }
     }
 
-    tables.extend(instances.into_iter().map(|(line, served)| {
-        if served.len() == table_count {
-            line.to_owned()
-        } else {
-            format!("{line}, for {}", served.join(", "))
+    for (instance, served) in instances {
+        let mut field = instance.clone();
+        if served.len() != tables.len() {
+            field.value += &format!(", for {}", served.join(", "));
         }
-    }));
-    tables
+        fields.push(field);
+    }
+    fields
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-    use crate::cli::terminal::Screen;
+    use crate::cli::terminal::{Screen, Tone};
+    use crate::model::{Cause, advice, sql};
 
-    #[test]
-    fn problems_precede_the_fields_and_their_sql_has_its_own_line() {
-        let text = "slot            s\n\nUnsure\n\nBroken; to fix it: SELECT 1;";
+    fn render(details: &Details) -> String {
         let mut report = TerminalReport::new(Tone::Bad, "page".to_owned());
-        add_source(&mut report, text, &json!({"warnings": ["Unsure"]}), false);
-
-        let screen = Screen {
+        add_details(&mut report, details);
+        report.render(Screen {
             width: 80,
             has_colour: false,
             is_verbose: false,
+        })
+    }
+
+    #[test]
+    fn each_remark_has_its_own_severity_in_a_failing_report() {
+        let late = Finding::warning("Late.", advice("start it")).with_cause(Cause::RowsLate);
+        let details = Details {
+            fields: vec![Field::minor("slot", "s")],
+            remarks: vec![
+                Remark::Finding(Finding::unknown("Routine.", advice("do nothing"))),
+                Remark::Prose(Severity::Warning, "Unverified.".to_owned()),
+                Remark::Finding(Finding::error("Broken.", sql("SELECT 1;"))),
+                Remark::Finding(late),
+            ],
+            ..Details::default()
         };
+
         assert_eq!(
-            report.render(screen),
-            "✗ page\n\nerror: Broken. To fix it:\n    SELECT 1;\n\nwarning: Unsure\n\nslot            s"
+            render(&details),
+            "✗ page\n\nerror: Broken.\n    SELECT 1;\n\nerror: Late.\n  -> start it\n\n\
+             warning: Unverified.\n\nunknown: Routine.\n  -> do nothing\n\nslot            s"
+        );
+        assert_eq!(
+            details.to_string(),
+            "slot            s\n\nRoutine; do nothing\n\nUnverified.\n\n\
+             Broken; to fix it: SELECT 1;\n\nLate; start it"
         );
     }
 
     #[test]
     fn several_tables_have_one_line_each() {
-        let fields = "table           a\npending         1 row\npublished by    x\n\
-                      table           b\npending         2 rows\npublished by    x\nstandby         y";
+        let table = |name: &str, pending, standby: Option<&str>| TableFields {
+            name: name.to_owned(),
+            counts: vec![Field::new("pending", pending)],
+            instances: [Field::new("published by", "x")]
+                .into_iter()
+                .chain(standby.map(|name| Field::minor("standby", name)))
+                .collect(),
+        };
+        let fields = fold_tables(&[table("a", "1 row", None), table("b", "2 rows", Some("y"))]);
+
         assert_eq!(
-            fold_tables(fields),
+            Vec::from_iter(fields.iter().map(Field::to_string)),
             [
                 "table           a; pending 1 row",
                 "table           b; pending 2 rows",

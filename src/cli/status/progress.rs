@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::cli::verdict::InstanceActivity;
-use crate::driver::SourceBacklog;
+use crate::driver::{Details, Field, SourceBacklog};
 use crate::model::{OldestEvent, format_age, quantity};
 
 /// What the database and the running instance together say about a connector's progress.
@@ -63,30 +63,36 @@ impl Progress {
         }
     }
 
-    pub(super) fn to_text(&self) -> String {
+    pub(super) fn to_details(&self) -> Details {
         let instance = self.instance.as_ref();
-        let unknown = || "unknown".to_owned();
         let rate = if self.is_stopped() {
-            "0 events/s".to_owned()
+            Some("0 events/s".to_owned())
         } else {
-            instance.map_or_else(unknown, describe_rate)
+            instance.map(describe_rate)
         };
 
-        format!(
-            "delivering      {}\ndelay           {}\nrate            {rate}\nlast event      {}",
-            self.describe_delivery(),
-            self.describe_delay(),
-            instance.map_or_else(unknown, describe_last_event),
-        )
+        // Only the instance knows these, and the verdict already says if it does not respond.
+        let from_instance = |name, value: Option<String>| match value {
+            Some(value) => Field::new(name, value),
+            None => Field::minor(name, "unknown"),
+        };
+        Details {
+            fields: vec![
+                from_instance("delivering", self.describe_delivery().map(str::to_owned)),
+                Field::new("delay", self.describe_delay()),
+                from_instance("rate", rate),
+                from_instance("last event", instance.map(describe_last_event)),
+            ],
+            ..Details::default()
+        }
     }
 
-    fn describe_delivery(&self) -> &'static str {
-        match (self.is_delivering(), self.source.is_in_snapshot) {
-            (Some(true), true) => "yes, a snapshot of the existing rows",
-            (Some(true), false) => "yes",
-            (Some(false), _) => "no",
-            (None, _) => "unknown",
-        }
+    fn describe_delivery(&self) -> Option<&'static str> {
+        Some(match (self.is_delivering()?, self.source.is_in_snapshot) {
+            (true, true) => "yes, a snapshot of the existing rows",
+            (true, false) => "yes",
+            (false, _) => "no",
+        })
     }
 
     fn describe_delay(&self) -> String {

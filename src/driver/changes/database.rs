@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use crate::driver::setup::{NewTablePlan, SetupRequest};
-use crate::driver::status::Summary;
+use crate::driver::status::{Field, Summary};
 use crate::driver::teardown::Inventory;
 use crate::driver::{CommandError, Output, Takeover};
 use crate::relay::changes::ChangeConfig;
@@ -22,9 +22,9 @@ pub(crate) struct LogName {
 /// What `status` says about a log, besides the connector's progress in it.
 #[derive(Default)]
 pub(crate) struct LogDetails {
-    pub(crate) lines: Vec<String>,
+    pub(crate) fields: Vec<Field>,
     /// The further keys of the JSON form.
-    pub(crate) fields: Vec<(&'static str, serde_json::Value)>,
+    pub(crate) json: Vec<(&'static str, serde_json::Value)>,
     /// The number at which the source stops counting pending events.
     pub(crate) max_count: Option<u64>,
 }

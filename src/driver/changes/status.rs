@@ -8,7 +8,9 @@ use serde_json::json;
 use super::{ChangeDatabase, LogDetails};
 use crate::config::Settings;
 use crate::driver::CommandError;
-use crate::driver::status::{SourceBacklog, Summary, causes_of, describe_reader};
+use crate::driver::status::{
+    Details, Field, Remark, SourceBacklog, Summary, causes_of, describe_reader,
+};
 use crate::model::finding::{Finding, Severity};
 use crate::model::quantity;
 use crate::relay::GapList;
@@ -42,9 +44,8 @@ pub(super) fn add_gaps(summary: &mut Summary, gaps: &GapList, settings: &Setting
     let unverified = gaps.unverified_view(settings);
     summary.is_healthy &= open.is_empty();
     summary.causes.extend(gaps.causes(settings));
-    for gap in open.iter().chain(&unverified) {
-        summary.text += &format!("\n\n{}", gap.description);
-    }
+    let remarks = open.iter().chain(&unverified).map(Remark::from);
+    summary.details.remarks.extend(remarks);
 
     if let Some(fields) = summary.json.as_object_mut() {
         fields.insert("gaps".to_owned(), json!(open));
@@ -53,15 +54,15 @@ pub(super) fn add_gaps(summary: &mut Summary, gaps: &GapList, settings: &Setting
     }
 }
 
-fn to_summary(state: &ChangeStatus, details: LogDetails) -> Result<Summary, CommandError> {
+fn to_summary(state: &ChangeStatus, log: LogDetails) -> Result<Summary, CommandError> {
     let status = LogStatus {
         active: state.is_claimed,
         confirmed_position: state.position.as_ref().map(ToString::to_string),
         pending_events: state.pending,
-        pending_events_more: state.pending.is_some() && state.pending == details.max_count,
+        pending_events_more: state.pending.is_some() && state.pending == log.max_count,
         snapshot_pending: state.is_snapshot_due,
         problems: state.problems.iter().map(Finding::to_string).collect(),
-        details: details.fields.into_iter().collect(),
+        details: log.json.into_iter().collect(),
     };
     let reader = describe_reader(status.active);
     let delivered = match &status.confirmed_position {
@@ -74,17 +75,22 @@ fn to_summary(state: &ChangeStatus, details: LogDetails) -> Result<Summary, Comm
         Some(count) => quantity(count, "event", "events"),
         None => "unknown".to_owned(),
     };
-    let mut lines = vec![
-        format!("read by         {reader}"),
-        format!("delivered       {delivered}"),
-        format!("pending         {pending}"),
+    let mut fields = vec![
+        Field::new("read by", reader),
+        Field::new("delivered", delivered),
+        Field::new("pending", pending),
     ];
-    lines.extend(details.lines);
+    fields.extend(log.fields);
     if status.snapshot_pending {
-        lines
-            .push("snapshot        pending: all rows in the outbox tables will be sent".to_owned());
+        let snapshot = "pending: all rows in the outbox tables will be sent";
+        fields.push(Field::new("snapshot", snapshot));
     }
-    lines.extend(status.problems.iter().map(|problem| format!("\n{problem}")));
+    let details = Details {
+        fields,
+        remarks: state.problems.iter().map(Remark::from).collect(),
+        ..Details::default()
+    };
+
     let is_healthy = state.problems.iter().all(|it| it.severity < Severity::Wait);
     let backlog = SourceBacklog {
         oldest: state.oldest,
@@ -93,7 +99,7 @@ fn to_summary(state: &ChangeStatus, details: LogDetails) -> Result<Summary, Comm
     };
     Summary::new(
         &status,
-        lines.join("\n"),
+        details,
         (is_healthy, causes_of(&state.problems)),
         backlog,
         None,
@@ -120,7 +126,12 @@ mod tests {
         };
         let summary = to_summary(&state, LogDetails::default()).unwrap();
         assert!(!summary.is_healthy);
-        assert!(summary.text.contains("pending         unknown"));
+        assert!(
+            summary
+                .details
+                .to_string()
+                .contains("pending         unknown")
+        );
         assert_eq!(
             summary.json.get("pending_events"),
             Some(&serde_json::Value::Null)

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use crate::config::MySqlSettings;
 use crate::driver::changes::LogDetails;
+use crate::driver::status::Field;
 use crate::model::{format_age, format_size};
 use crate::source::changes::SourcePosition;
 use crate::source::mysql::binlog::headroom::Headroom;
@@ -19,16 +20,16 @@ pub(super) async fn describe_binlog(
     let stored = stored.and_then(|it| it.get::<BinlogPosition>().ok());
     let headroom = Headroom::read(&config.binlog_source(), stored).await;
     LogDetails {
-        lines: match &headroom {
-            Ok(headroom) => to_lines(headroom),
-            Err(error) => vec![format!("binlog          unknown: {error}")],
+        fields: match &headroom {
+            Ok(headroom) => to_fields(headroom),
+            Err(error) => vec![Field::new("binlog", format!("unknown: {error}"))],
         },
-        fields: vec![("binlog", json!(headroom.ok()))],
+        json: vec![("binlog", json!(headroom.ok()))],
         max_count: Some(BinlogSource::MAX_COUNT),
     }
 }
 
-fn to_lines(headroom: &Headroom) -> Vec<String> {
+fn to_fields(headroom: &Headroom) -> Vec<Field> {
     let duration = |seconds| format_age(Duration::from_secs(seconds));
     let Headroom {
         end, oldest_file, ..
@@ -45,8 +46,8 @@ fn to_lines(headroom: &Headroom) -> Vec<String> {
         (None, _) => "unlimited or unknown".to_owned(),
     };
     vec![
-        format!("binlog          from {oldest_file} to {end}"),
-        format!("unread binlog   {lag}"),
-        format!("retention       {retention}"),
+        Field::minor("binlog", format!("from {oldest_file} to {end}")),
+        Field::new("unread binlog", lag),
+        Field::minor("retention", retention),
     ]
 }

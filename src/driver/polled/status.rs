@@ -6,7 +6,9 @@ use serde::Serialize;
 
 use crate::config::{Instances, PollConfig, Polling};
 use crate::driver::CommandError;
-use crate::driver::status::{SourceBacklog, Summary, UpgradeCheck, causes_of};
+use crate::driver::status::{
+    Details, Field, Remark, SourceBacklog, Summary, TableFields, UpgradeCheck, causes_of,
+};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, OldestEvent, Problem};
 use crate::model::{MappingOptions, quantity};
@@ -26,9 +28,9 @@ struct PolledStatus {
     pending_events_more: bool,
     tables: Vec<TableStatus>,
     /// Problems that prevent or delay delivery.
-    problems: Vec<String>,
+    problems: Vec<Remark>,
     /// Possible problems, which do not affect the exit code.
-    warnings: Vec<String>,
+    warnings: Vec<Remark>,
     /// The transactions that slow polling. They do not affect the exit code. Null if the
     /// role cannot look for them.
     open_transactions: Option<Vec<OpenTransaction>>,
@@ -84,7 +86,7 @@ pub(super) async fn summarize(config: PollConfig<'_>) -> Result<Summary, Command
     let verdict = (status.problems.is_empty(), status.causes.clone());
     let mut summary = Summary::new(
         &status,
-        status.to_text(),
+        status.to_details(),
         verdict,
         status.backlog(),
         Some(upgrade),
@@ -113,8 +115,8 @@ async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, Failure> {
         pending_events_more: false,
         dead_rows: Vec::new(),
         causes: causes_of(problems.clone()),
-        problems: problems.map(Finding::to_string).collect(),
-        warnings: Vec::from_iter(peers.as_ref().err().map(Finding::to_string)),
+        problems: problems.map(Remark::from).collect(),
+        warnings: Vec::from_iter(peers.as_ref().err().map(Remark::from)),
         tables: Vec::with_capacity(outboxes.tables.len()),
         open_transactions: outboxes
             .session
@@ -175,6 +177,56 @@ impl TableStatus {
                 let status = |instance| InstanceStatus::new(instance, polling.instances);
                 instances.map(status).collect()
             }),
+        }
+    }
+
+    fn to_fields(&self) -> TableFields {
+        let rows = |count: Option<u64>| {
+            count.map_or("unknown".to_owned(), |count| quantity(count, "row", "rows"))
+        };
+        let mut pending = rows(self.pending_rows);
+        if self.pending_rows_more {
+            pending += " or more";
+        }
+        if self.pending_rows > Some(0) {
+            pending += &match self.oldest_pending_seconds {
+                Some(seconds) => format!(", oldest is {seconds:.0} s old"),
+                None => ", age unknown (no creation time column)".to_owned(),
+            };
+        }
+
+        let mut counts = vec![
+            Field::new("pending", pending),
+            Field::new("dead", rows(self.dead_rows)),
+        ];
+        if self.stranded_rows != Some(0) {
+            counts.push(Field::new("stranded", &self.stranded_text));
+        }
+
+        let mut instances = Vec::new();
+        if self.has_publisher() == Some(false) {
+            instances.push(Field::new("published by", "none"));
+        }
+        let (publishers, standbys): (Vec<_>, Vec<_>) = self
+            .instances
+            .iter()
+            .flatten()
+            .partition(|instance| instance.publishes);
+        instances.extend(
+            publishers
+                .iter()
+                .map(|it| Field::new("published by", it.to_text())),
+        );
+        instances.extend(
+            standbys
+                .iter()
+                .map(|it| Field::minor("standby", it.to_text())),
+        );
+
+        TableFields {
+            name: self.table.clone(),
+            counts,
+            instances,
         }
     }
 }
@@ -238,7 +290,7 @@ impl PolledStatus {
             .flatten()
         {
             self.causes.push(Cause::InstanceFrozen);
-            self.problems.push(frozen);
+            self.problems.push(Remark::Prose(Severity::Error, frozen));
         }
 
         let status = TableStatus::new(table, report.as_ref(), instances.flatten(), config.polling);
@@ -250,8 +302,7 @@ impl PolledStatus {
 
         self.causes
             .extend(warnings.iter().filter_map(|warning| warning.cause));
-        self.warnings
-            .extend(warnings.iter().map(Finding::to_string));
+        self.warnings.extend(warnings.iter().map(Remark::from));
         self.pending_events_more |= status.pending_rows_more;
         self.tables.push(status);
         Ok(())
@@ -267,7 +318,7 @@ impl PolledStatus {
         let doubt = table.age_doubt().filter(|_| report.has_unknown_age(table));
         self.causes.extend(report.causes());
         self.problems
-            .extend(problems.iter().chain(doubt).map(Finding::to_string));
+            .extend(problems.iter().chain(doubt).map(Remark::from));
 
         let lists_ignored = config.common.is_set(MappingOptions::IGNORED);
         let list =
@@ -276,7 +327,7 @@ impl PolledStatus {
             } else {
                 &mut self.warnings
             };
-        list.extend(report.stranded_findings.iter().map(Finding::to_string));
+        list.extend(report.stranded_findings.iter().map(Remark::from));
     }
 
     fn backlog(&self) -> SourceBacklog {
@@ -292,64 +343,20 @@ impl PolledStatus {
         }
     }
 
-    fn to_text(&self) -> String {
-        let rows = |count: Option<u64>| {
-            count.map_or("unknown".to_owned(), |count| quantity(count, "row", "rows"))
-        };
-        let mut lines = Vec::new();
-        for table in &self.tables {
-            let lower_bound_suffix = match table.pending_rows_more {
-                true => " or more",
-                false => "",
-            };
-            let age_suffix = match table.oldest_pending_seconds {
-                Some(seconds) if table.pending_rows > Some(0) => {
-                    format!(", oldest is {seconds:.0} s old")
-                }
-                None if table.pending_rows > Some(0) => {
-                    ", age unknown (no creation time column)".to_owned()
-                }
-                _ => String::new(),
-            };
-            lines.extend([
-                format!("table           {}", table.table),
-                format!(
-                    "pending         {}{lower_bound_suffix}{age_suffix}",
-                    rows(table.pending_rows)
-                ),
-                format!("dead            {}", rows(table.dead_rows)),
-            ]);
-            if table.stranded_rows != Some(0) {
-                lines.push(format!("stranded        {}", table.stranded_text));
+    fn to_details(&self) -> Details {
+        let mut remarks = [self.problems.as_slice(), &self.warnings].concat();
+        match &self.open_transactions {
+            Some(open) => remarks.extend(open.iter().map(|it| Remark::Finding(it.to_finding()))),
+            None => {
+                let text = "It is unknown whether an open transaction slows polling; run outboxd check FILE";
+                remarks.push(Remark::Prose(Severity::Unknown, text.to_owned()));
             }
-            let Some(instances) = &table.instances else {
-                continue;
-            };
-            let (publishers, standbys): (Vec<_>, Vec<_>) =
-                instances.iter().partition(|instance| instance.publishes);
-            if publishers.is_empty() {
-                lines.push("published by    none".to_owned());
-            }
-            let publishers = publishers
-                .iter()
-                .map(|instance| format!("published by    {}", instance.to_text()));
-            lines.extend(publishers);
-            lines.extend(
-                standbys
-                    .iter()
-                    .map(|instance| format!("standby         {}", instance.to_text())),
-            );
         }
-        let problems = self.problems.iter().chain(&self.warnings);
-        lines.extend(problems.map(|problem| format!("\n{problem}")));
-        if self.open_transactions.is_none() {
-            lines.push(
-                "\nIt is unknown whether an open transaction slows polling; run outboxd check FILE"
-                    .to_owned(),
-            );
+
+        Details {
+            tables: self.tables.iter().map(TableStatus::to_fields).collect(),
+            fields: Vec::new(),
+            remarks,
         }
-        let transactions = self.open_transactions.iter().flatten();
-        lines.extend(transactions.map(|it| format!("\n{}", it.to_finding())));
-        lines.join("\n")
     }
 }

@@ -4,8 +4,9 @@ use serde::Serialize;
 
 use crate::config::SqlServerSettings;
 use crate::driver::CommandError;
-use crate::driver::status::{SourceBacklog, Summary, causes_of, describe_reader};
-use crate::model::finding::Finding;
+use crate::driver::status::{
+    Details, Field, Remark, SourceBacklog, Summary, causes_of, describe_reader,
+};
 use crate::model::{Cause, OldestEvent, quantity};
 use crate::relay::Failure;
 use crate::relay::change_tables::ChangeTableStatus;
@@ -32,7 +33,7 @@ struct ChangesStatus {
     /// Retention period of the CDC cleanup job.
     retention_seconds: Option<u64>,
     /// Problems found while inspecting the change tables.
-    problems: Vec<String>,
+    problems: Vec<Remark>,
     /// The causes of the problems that prevent delivery.
     #[serde(skip)]
     causes: Vec<Cause>,
@@ -56,7 +57,7 @@ pub(super) async fn summarize(config: &SqlServerSettings) -> Result<Summary, Com
         has_reader: status.active,
         is_in_snapshot: false,
     };
-    Summary::new(&status, status.to_text(), verdict, backlog, None)
+    Summary::new(&status, status.to_details(), verdict, backlog, None)
 }
 
 async fn fetch_status(config: &SqlServerSettings) -> Result<ChangesStatus, Failure> {
@@ -78,52 +79,57 @@ async fn fetch_status(config: &SqlServerSettings) -> Result<ChangesStatus, Failu
         oldest: state.oldest,
         retention_seconds: state.retention,
         causes: causes_of(&state.problems),
-        problems: state.problems.iter().map(Finding::to_string).collect(),
+        problems: state.problems.iter().map(Remark::from).collect(),
     })
 }
 
 impl ChangesStatus {
-    fn to_text(&self) -> String {
+    fn to_details(&self) -> Details {
         let tables = self.change_tables.iter().map(|item| {
             let table = item.table.as_deref().unwrap_or("unknown");
-            format!(
-                "change table    {} for {table}, starting at {}",
-                item.capture_instance, item.start_lsn
-            )
+            let (instance, start) = (&item.capture_instance, &item.start_lsn);
+            let value = format!("{instance} for {table}, starting at {start}");
+            Field::minor("change table", value)
         });
-        let mut lines: Vec<String> = tables.collect();
-        lines.push(format!("read by         {}", describe_reader(self.active)));
-        lines.push(match (&self.captured_lsn, self.captured_seconds_ago) {
-            (Some(lsn), Some(age)) => {
-                format!("captured        up to {lsn}, committed {age} s ago")
-            }
-            _ => "captured        nothing yet".to_owned(),
-        });
-        lines.push(match &self.confirmed_lsn {
-            Some(lsn) => format!("delivered       up to {lsn}"),
-            None => "delivered       nothing yet".to_owned(),
-        });
-        let lower_bound_suffix = match self.pending_events_more {
-            true => " or more",
-            false => "",
+        let captured = match (&self.captured_lsn, self.captured_seconds_ago) {
+            (Some(lsn), Some(age)) => format!("up to {lsn}, committed {age} s ago"),
+            _ => "nothing yet".to_owned(),
         };
-        let age_suffix = match self.oldest.delay() {
-            Some(age) if self.pending_events != Some(0) => {
-                format!(", oldest is {} s old", age.as_secs())
-            }
-            _ => String::new(),
+        let delivered = match &self.confirmed_lsn {
+            Some(lsn) => format!("up to {lsn}"),
+            None => "nothing yet".to_owned(),
         };
-        lines.push(format!(
-            "pending         {}{lower_bound_suffix}{age_suffix}",
-            self.pending_events
-                .map_or("unknown".to_owned(), |count| quantity(
-                    count, "event", "events"
-                ))
-        ));
+
+        let mut fields = Vec::from_iter(tables);
+        fields.extend([
+            Field::new("read by", describe_reader(self.active)),
+            Field::minor("captured", captured),
+            Field::new("delivered", delivered),
+            Field::new("pending", self.format_pending()),
+        ]);
         if let Some(seconds) = self.retention_seconds {
-            lines.push(format!("retention       {} h", seconds / 3600));
+            fields.push(Field::minor("retention", format!("{} h", seconds / 3600)));
         }
-        lines.extend(self.problems.iter().map(|problem| format!("\n{problem}")));
-        lines.join("\n")
+        Details {
+            fields,
+            remarks: self.problems.clone(),
+            ..Details::default()
+        }
+    }
+
+    fn format_pending(&self) -> String {
+        let mut text = match self.pending_events {
+            Some(count) => quantity(count, "event", "events"),
+            None => "unknown".to_owned(),
+        };
+        if self.pending_events_more {
+            text += " or more";
+        }
+        if let Some(age) = self.oldest.delay()
+            && self.pending_events != Some(0)
+        {
+            text += &format!(", oldest is {} s old", age.as_secs());
+        }
+        text
     }
 }

@@ -34,7 +34,7 @@ pub(super) async fn summarize(
     };
     Summary::new(
         &status,
-        status.to_text(),
+        status.to_details(),
         (is_healthy, status.causes.clone()),
         status.backlog,
         Some(upgrade),

@@ -1,84 +1,104 @@
-//! The text form of a slot's status.
+//! A slot's status in words.
 
 use super::SlotStatus;
+use crate::driver::status::{Details, Field, Remark};
 use crate::driver::wal::upgrade;
+use crate::model::finding::Severity;
 use crate::model::{format_size, quantity};
 use crate::relay::ExpectedGap;
 use crate::source::postgres::SourceOptions;
 
+fn format_bytes(bytes: Option<u64>) -> String {
+    bytes.map_or_else(|| "unknown".to_owned(), format_size)
+}
+
+fn or_unknown(text: Option<&String>) -> &str {
+    text.map_or("unknown", String::as_str)
+}
+
 impl SlotStatus {
-    pub(super) fn to_text(&self) -> String {
-        let bytes = |bytes: Option<u64>| bytes.map_or_else(|| "unknown".to_owned(), format_size);
-        let mut lines = vec![format!("slot            {}", self.slot)];
+    pub(super) fn to_details(&self) -> Details {
+        let mut fields = vec![Field::minor("slot", &self.slot)];
         if self.exists {
-            let or_unknown = |text: &Option<String>| text.clone().unwrap_or("unknown".to_owned());
-            lines.push(match self.active_pid {
-                Some(pid) => format!(
-                    "read by         {} (server process {pid}, role {}, client {})",
-                    or_unknown(&self.application),
-                    or_unknown(&self.role),
-                    self.client.as_deref().unwrap_or("local")
-                ),
-                None => match &self.inactive_since {
-                    Some(since) => format!("read by         none (inactive since {since})"),
-                    None => "read by         none".to_owned(),
-                },
-            });
-            lines.extend([
-                format!(
-                    "confirmed       {}, {} behind the current WAL position {}",
-                    or_unknown(&self.confirmed_lsn),
-                    bytes(self.confirmed_lag_bytes),
-                    or_unknown(&self.current_lsn)
-                ),
-                format!("unread WAL      {}", bytes(self.unread_bytes)),
-                format!("pending         {}", self.format_pending()),
-                format!("retained WAL    {}", self.format_retained()),
-                format!("wal_status      {}", or_unknown(&self.wal_status)),
-            ]);
+            fields.extend(self.slot_fields());
+        } else if self.holding_slot.is_some() {
+            let state = "to be created at the end of the first start";
+            fields.push(Field::new("state", state));
+        } else {
+            fields.push(Field::new("state", "missing"));
         }
-        if !self.exists && self.holding_slot.is_some() {
-            lines.push("state           to be created at the end of the first start".to_owned());
-        } else if !self.exists {
-            lines.push("state           missing".to_owned());
-        }
+
+        let retains = |slot, bytes| format!("{slot}, retains {}", format_bytes(bytes));
         if let Some(recovery) = &self.recovery_slot {
-            let retained = bytes(recovery.retained_wal_bytes);
-            lines.push(format!(
-                "recovery slot   {}, retains {retained}",
-                recovery.slot
-            ));
+            let value = retains(&recovery.slot, recovery.retained_wal_bytes);
+            fields.push(Field::new("recovery slot", value));
         }
         if let Some(holding) = &self.holding_slot {
-            let retained = bytes(holding.retained_wal_bytes);
-            lines.push(format!(
-                "holding slot    {}, retains {retained}",
-                holding.slot
-            ));
+            let value = retains(&holding.slot, holding.retained_wal_bytes);
+            fields.push(Field::new("holding slot", value));
         }
-        let expected = self.expected_gaps.iter().filter(|gap| gap.is_gap()).count();
-        lines.push(match (self.gaps.len(), self.gaps_stored) {
-            (count, true) if expected > 0 => {
-                format!("open gaps       {count}, and {expected} at the next start")
-            }
-            (count, true) => format!("open gaps       {count}"),
-            (_, false) => {
-                "open gaps       unknown: gaps are not stored (see outboxd check)".to_owned()
-            }
-        });
+        fields.push(Field::new("open gaps", self.format_gap_count()));
+
+        Details {
+            fields,
+            remarks: self.remarks(),
+            ..Details::default()
+        }
+    }
+
+    fn slot_fields(&self) -> [Field; 6] {
+        let confirmed = format!(
+            "{}, {} behind the current WAL position {}",
+            or_unknown(self.confirmed_lsn.as_ref()),
+            format_bytes(self.confirmed_lag_bytes),
+            or_unknown(self.current_lsn.as_ref())
+        );
+        let wal_status = or_unknown(self.wal_status.as_ref());
+        [
+            Field::new("read by", self.format_reader()),
+            Field::minor("confirmed", confirmed),
+            Field::minor("unread WAL", format_bytes(self.unread_bytes)),
+            Field::new("pending", self.format_pending()),
+            Field::new("retained WAL", self.format_retained()),
+            Field::new("wal_status", wal_status).minor_if(wal_status == "reserved"),
+        ]
+    }
+
+    fn remarks(&self) -> Vec<Remark> {
         // A problem such as a lost slot has to be fixed before a gap is repaired.
-        lines.extend(self.problems.iter().map(|problem| format!("\n{problem}")));
-        let gaps = self.gaps.iter().chain(&self.unverified);
-        lines.extend(gaps.map(|gap| format!("\n{}", gap.description)));
+        let mut remarks = Vec::from_iter(self.problems.iter().map(Remark::from));
+        remarks.extend(self.gaps.iter().chain(&self.unverified).map(Remark::from));
+
         let periods = self.expected_gaps.iter().filter(|gap| gap.is_routine());
-        lines.extend(periods.map(|gap| format!("\n{}", gap.finding())));
-        let awaited = self
-            .holding_slot
-            .iter()
-            .flat_map(|slot| &slot.awaited_table);
-        lines.extend(awaited.map(|detail| format!("\n{detail}")));
-        lines.extend(self.warnings.iter().map(|warning| format!("\n{warning}")));
-        lines.join("\n")
+        remarks.extend(periods.map(|gap| Remark::Finding(gap.finding())));
+
+        let holding_slot = self.holding_slot.as_ref();
+        let awaited = holding_slot.and_then(|slot| slot.awaited_table.clone());
+        remarks.extend(awaited.map(|detail| Remark::Prose(Severity::Warning, detail)));
+        remarks.extend(self.warnings.iter().map(Remark::from));
+        remarks
+    }
+
+    fn format_reader(&self) -> String {
+        match (self.active_pid, &self.inactive_since) {
+            (Some(pid), _) => format!(
+                "{} (server process {pid}, role {}, client {})",
+                or_unknown(self.application.as_ref()),
+                or_unknown(self.role.as_ref()),
+                self.client.as_deref().unwrap_or("local")
+            ),
+            (None, Some(since)) => format!("none (inactive since {since})"),
+            (None, None) => "none".to_owned(),
+        }
+    }
+
+    fn format_gap_count(&self) -> String {
+        let expected = self.expected_gaps.iter().filter(|gap| gap.is_gap()).count();
+        match (self.gaps.len(), self.gaps_stored) {
+            (count, true) if expected > 0 => format!("{count}, and {expected} at the next start"),
+            (count, true) => count.to_string(),
+            (_, false) => "unknown: gaps are not stored (see outboxd check)".to_owned(),
+        }
     }
 
     fn format_pending(&self) -> String {
