@@ -6,14 +6,15 @@ mod surfaces;
 
 use async_trait::async_trait;
 
-use self::surfaces::{Expected, assert_shown, status_without_http};
+use self::surfaces::{Expected, assert_shown, run_status, status_without_http};
 use super::deployment::{Deployment, OUTBOX, Rows};
 use super::form::Form;
 use super::polled::deployment::{Columns, Deployment as PolledDeployment};
 use super::polled::source::{self as polled_source, Cosmos, MySql, Postgres, SqlServer};
-use super::relay::Relay;
+use super::relay::{Relay, Verdict};
 use super::source::PositionStore::{Table, Topic};
 use super::source::{Binlog, ChangeTables, Publication, Source, Wal};
+use crate::support::outboxd::Setup;
 use crate::support::proxy::{Fault, Framing, Proxy};
 use crate::support::{eventually, free_port};
 
@@ -76,6 +77,7 @@ mod table_is_stopped_late_and_idle {
 trait Steps {
     fn relay(&mut self) -> &mut Relay;
     async fn commit(&mut self, count: usize);
+    fn new_setup(&self) -> Setup;
     async fn shut_down(&mut self);
     async fn wait_for_events(&mut self);
 }
@@ -93,6 +95,10 @@ impl Steps for Deployment {
             Form::Envelope => Rows::Kept,
         };
         self.write(OUTBOX, count, rows).await;
+    }
+
+    fn new_setup(&self) -> Setup {
+        self.source.connector()
     }
 
     async fn shut_down(&mut self) {
@@ -114,6 +120,10 @@ impl Steps for PolledDeployment {
         for _ in 0..count {
             self.write("key").await;
         }
+    }
+
+    fn new_setup(&self) -> Setup {
+        self.source.connector()
     }
 
     async fn shut_down(&mut self) {
@@ -189,6 +199,7 @@ async fn visit_states(steps: &mut dyn Steps, cause: &'static str, alert: &'stati
     let process = steps.relay().on_call().outboxd;
     process.wait_for_log(" late. ").await;
     assert_shown("late", steps.relay(), Expected::late(cause, alert)).await;
+    assert_late_at_a_standby(steps, cause).await;
 
     eventually("the backlog grows", async || {
         steps.commit(1).await;
@@ -202,6 +213,26 @@ async fn visit_states(steps: &mut dyn Steps, cause: &'static str, alert: &'stati
     spawn(steps.relay(), &[]);
     steps.wait_for_events().await;
     assert_shown("idle", steps.relay(), Expected::HEALTHY).await;
+}
+
+/// A standby knows nothing of the delay, so `status` must find it in the database.
+async fn assert_late_at_a_standby(steps: &mut dyn Steps, cause: &str) {
+    let mut standby = Relay::new(steps.new_setup());
+    let active = &steps.relay().setup;
+    standby.setup.connector.clone_from(&active.connector);
+    standby.setup.environment.clone_from(&active.environment);
+    spawn(&mut standby, &[]);
+    let stands_by = |verdict: &Verdict| verdict.has_cause(&["standby"]).then_some(());
+    standby.wait_until("it stands by", stands_by).await;
+
+    for (code, status) in [
+        run_status(&standby, &["--json"]),
+        status_without_http(&standby),
+    ] {
+        assert_eq!(code, 1, "{status}");
+        assert_eq!(status["verdict"]["cause"], cause, "{status}");
+    }
+    standby.kill();
 }
 
 async fn snapshot_is_not_late(source: Box<dyn Source>) {

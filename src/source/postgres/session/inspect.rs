@@ -7,6 +7,7 @@
 //!
 //! Catalog views differ between versions, so wide views are read as JSON with optional keys.
 
+mod backlog;
 mod identity;
 mod outbox;
 mod pending;

@@ -56,7 +56,7 @@ pub fn status_without_http(relay: &Relay) -> (i32, Value) {
     run_status(relay, &["--json", "--set", "outboxd.http.port=0"])
 }
 
-fn run_status(relay: &Relay, arguments: &[&str]) -> (i32, Value) {
+pub fn run_status(relay: &Relay, arguments: &[&str]) -> (i32, Value) {
     let output = relay.setup.run_command("status", arguments);
     let status = serde_json::from_str(&output.stdout).expect(&output.stderr);
     (output.code, status)

@@ -4,18 +4,18 @@ use std::time::Duration;
 
 use postgres_protocol::escape::escape_identifier;
 
-use super::StreamFacts;
-use crate::clock;
-use crate::model::{OldestEvent, Operations, RelationId};
+use super::{SlotFacts, StreamFacts};
+use crate::model::{Lsn, OldestEvent, Operations, RelationId};
 use crate::source::postgres::session::temporary_copy::TemporaryCopy;
 use crate::source::postgres::{Database, KnownOutboxes, Lineage, SourceError, SourceOptions};
 
 /// Maximum slot lag to inspect only for a count, because that decodes the WAL.
-const MAX_LAG_BYTES: u64 = 64 * 1024 * 1024;
+pub(super) const MAX_LAG_BYTES: u64 = 64 * 1024 * 1024;
 /// Maximum number of changes to decode. The server checks it after each transaction.
 const MAX_CHANGES: i32 = 10_000;
-/// The time for which further changes are decoded while none of them is an event.
-const SEARCH_TIME: Duration = Duration::from_secs(10);
+/// The time for which a slot is decoded. A query can wait for a standby (`synchronized_standby_slots`),
+/// and would keep running after the client disconnects.
+pub(super) const SEARCH_TIME: Duration = Duration::from_secs(10);
 
 const OPERATION: &str = "inspecting the replication slot";
 
@@ -35,7 +35,7 @@ WITH changes AS (
            CASE get_byte(data, 0)
            WHEN ascii('B') THEN ('x' || encode(substring(data FROM 10 FOR 8), 'hex'))::bit(64)::bigint END AS micros
     FROM pg_catalog.pg_logical_slot_get_binary_changes(
-        $1, NULL, $2, 'proto_version', '1', 'publication_names', $3, 'messages', $4))
+        $1, $5::text::pg_lsn, $2, 'proto_version', '1', 'publication_names', $3, 'messages', $4))
 SELECT head, sum(total)::bigint,
        (extract(epoch FROM now() - timestamptz '2000-01-01 00:00+00') - min(committed) / 1e6)::float8
 FROM (SELECT head, count(*) AS total, min(min(micros)) OVER (PARTITION BY xid) AS committed
@@ -60,11 +60,11 @@ pub(crate) struct SlotBacklog {
 }
 
 impl SlotBacklog {
-    fn unknown(reason: &str) -> Self {
+    pub(super) fn unknown(reason: &str) -> Self {
         Self::without_age(Pending::Unknown(reason.to_owned()))
     }
 
-    fn without_age(count: Pending) -> Self {
+    pub(super) fn without_age(count: Pending) -> Self {
         let oldest = match count {
             Pending::Rows(0) => OldestEvent::None,
             _ => OldestEvent::Unknown,
@@ -84,60 +84,41 @@ impl Database {
         stream: &StreamFacts,
         options: &SourceOptions,
     ) -> Result<Pending, SourceError> {
-        match pending_from_catalog(stream, MAX_LAG_BYTES) {
-            Some(count) => Ok(count),
-            None => Ok(self.read_copy(stream, options, Duration::ZERO).await?.count),
+        let obstacle = |slot: &SlotFacts| {
+            let is_far_behind = slot.confirmed_lag_bytes() > Some(MAX_LAG_BYTES);
+            match slot.active {
+                true => Some("the slot is being read"),
+                false => is_far_behind.then_some("the slot lag is too large to inspect"),
+            }
+        };
+        if let Some(count) = pending_from_catalog(stream, obstacle) {
+            return Ok(count);
         }
-    }
 
-    /// Like [`Self::pending`], but searches any amount of WAL for the first event, for a limited time.
-    pub(crate) async fn slot_backlog(
-        &self,
-        stream: &StreamFacts,
-        options: &SourceOptions,
-    ) -> Result<SlotBacklog, SourceError> {
-        match pending_from_catalog(stream, u64::MAX) {
-            Some(count) => Ok(SlotBacklog::without_age(count)),
-            None => self.read_copy(stream, options, SEARCH_TIME).await,
-        }
-    }
-
-    async fn read_copy(
-        &self,
-        stream: &StreamFacts,
-        options: &SourceOptions,
-        search_time: Duration,
-    ) -> Result<SlotBacklog, SourceError> {
-        // The query can wait for a standby (`synchronized_standby_slots`) and would keep running
-        // after the client disconnects.
-        self.execute(OPERATION, "SET statement_timeout = '10s'")
-            .await?;
+        self.limit_statements(SEARCH_TIME).await?;
         let copy = match TemporaryCopy::create(self, &options.slot, "pgoutput").await {
             Err(error) if error.is_out_of_slots() => {
                 let reason = "the server has no free replication slot for a temporary copy (max_replication_slots)";
-                return Ok(SlotBacklog::unknown(reason));
+                return Ok(Pending::Unknown(reason.to_owned()));
             }
             result => result?,
         };
-
-        let deadline = clock::now() + search_time;
-        let pending = loop {
-            match self.consume_copy(copy.name.as_str(), stream, options).await {
-                Ok(part) if part.count == Pending::AtLeast(0) && clock::now() < deadline => {}
-                outcome => break outcome,
-            }
-        };
-
-        copy.finish(pending).await
+        let backlog = self
+            .consume_copy(copy.name.as_str(), None, stream, options)
+            .await;
+        Ok(copy.finish(backlog).await?.count)
     }
 
-    /// Counts the events among the next changes of a temporary copy, and moves it past them.
-    async fn consume_copy(
+    /// Counts the events among the next changes of a temporary copy, and moves it past them. The count
+    /// is exact if it has reached `end`, or else the end of the WAL.
+    pub(super) async fn consume_copy(
         &self,
         copy: &str,
+        end: Option<Lsn>,
         stream: &StreamFacts,
         options: &SourceOptions,
     ) -> Result<SlotBacklog, SourceError> {
+        let end = end.map(|lsn| lsn.to_string());
         let names = escape_identifier(options.publication.as_str());
         let messages = match options.messages {
             Some(_) => "true",
@@ -147,7 +128,7 @@ impl Database {
             .query(
                 OPERATION,
                 CHANGES_QUERY,
-                &[&copy, &MAX_CHANGES, &names, &messages],
+                &[&copy, &MAX_CHANGES, &names, &messages, &end],
             )
             .await;
         let rows = match rows {
@@ -225,7 +206,11 @@ impl Database {
 }
 
 /// Derives the result from the slot's catalog row. Returns `None` if the WAL must be decoded.
-fn pending_from_catalog(stream: &StreamFacts, max_lag: u64) -> Option<Pending> {
+/// `obstacle` gives the caller's own reason not to decode it.
+pub(super) fn pending_from_catalog(
+    stream: &StreamFacts,
+    obstacle: impl Fn(&SlotFacts) -> Option<&'static str>,
+) -> Option<Pending> {
     let unknown = |reason: &str| Some(Pending::Unknown(reason.to_owned()));
     let Some(slot) = &stream.slot else {
         return unknown("the slot does not exist");
@@ -239,10 +224,13 @@ fn pending_from_catalog(stream: &StreamFacts, max_lag: u64) -> Option<Pending> {
         // The consumer has confirmed up to the end of the WAL.
         Some(0) => Some(Pending::Rows(0)),
         None => unknown("the slot is not ready"),
-        Some(_) if slot.active => unknown("the slot is being read"),
-        Some(lag) if lag > max_lag => unknown("the slot lag is too large to inspect"),
-        Some(_) if stream.publication.is_none() => unknown("the publication is missing"),
-        Some(_) => None,
+        Some(_) => {
+            let missing = stream
+                .publication
+                .is_none()
+                .then_some("the publication is missing");
+            obstacle(slot).or(missing).and_then(unknown)
+        }
     }
 }
 
@@ -275,7 +263,6 @@ fn parse_changed_relation(
 mod tests {
     use super::*;
     use crate::source::poll::snapshots::assert_sent;
-    use crate::source::postgres::SlotFacts;
 
     fn without_slot() -> StreamFacts {
         StreamFacts {
@@ -300,7 +287,7 @@ mod tests {
                     slot,
                     ..without_slot()
                 },
-                MAX_LAG_BYTES,
+                |_| None,
             );
             assert!(matches!(pending, Some(Pending::Unknown(_))), "{pending:?}");
         }
@@ -313,7 +300,7 @@ mod tests {
 
         let database = Database::recording().await;
         let _ = database
-            .consume_copy("copy", &without_slot(), &options)
+            .consume_copy("copy", None, &without_slot(), &options)
             .await;
         assert_sent(&["get_binary_changes", "'messages', $", r#"-- "true""#]);
     }
