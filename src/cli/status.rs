@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::config_args::ConfigArgs;
 use super::terminal::{Diagnostic, Screen, TerminalReport, Tone};
-use super::verdict::{CommandVerdict, InstanceArgs, describe};
+use super::verdict::{InstanceArgs, describe};
 use super::{Exit, Terminal, print_data, print_line, print_verbatim, run_command};
 use crate::config::Connector;
 use crate::driver::{self, CommandError, Output as _, Remark};
@@ -69,6 +69,7 @@ impl StatusArgs {
             summary.details.remarks.push(remark);
         }
 
+        verdict.update_lateness(summary.backlog.oldest);
         let progress = Progress::new(summary.backlog, verdict.activity.take());
         let unread_events = progress.describe_unread_events();
         verdict.is_stopped = progress.is_stopped();
@@ -114,7 +115,7 @@ impl StatusArgs {
             let unread_events = unread_events.map(|text| Diagnostic::new(Tone::Bad, "error", text));
             report.problems.extend(unread_events);
             if !is_healthy && upgrade.is_none() {
-                add_missing_fix(&mut report);
+                add_missing_fix(&mut report, &progress);
             }
 
             if let Some(upgrade) = &upgrade {
@@ -148,13 +149,26 @@ impl StatusArgs {
 }
 
 /// Names the next step after a failure that nothing explains, such as a slot that was never created.
-fn add_missing_fix(report: &mut TerminalReport) {
-    if report.problems.is_empty() {
-        let action = "run `outboxd check FILE` for the reason. A connector that has never run starts with `outboxd run FILE`.";
-        let text = "Events are not known to be delivered in time.".to_owned();
-        report.problems.push(Diagnostic {
-            fix: Some(Fix::Do(spell(action.to_owned()))),
-            ..Diagnostic::new(Tone::Bad, "error", text)
-        });
-    }
+fn add_missing_fix(report: &mut TerminalReport, progress: &Progress) {
+    let has_error = report.problems.iter().any(|it| it.tone == Tone::Bad);
+    let (text, action) = if progress.is_late() && !has_error {
+        ("Events are late.", "see `outboxd runbook behind`")
+    } else if !report.problems.is_empty() {
+        return;
+    } else if progress.is_stopped() {
+        (
+            "No instance is delivering events.",
+            "run `outboxd check FILE` for the reason. A connector that has never run starts with `outboxd run FILE`.",
+        )
+    } else {
+        (
+            "Events are not known to be delivered in time.",
+            "run `outboxd check FILE` for the reason",
+        )
+    };
+
+    report.problems.push(Diagnostic {
+        fix: Some(Fix::Do(spell(action.to_owned()))),
+        ..Diagnostic::new(Tone::Bad, "error", text.to_owned())
+    });
 }

@@ -1,6 +1,6 @@
 //! The verdict that `status`, `check` and `find` print.
 //!
-//! The database does not show whether events are being delivered, so these commands ask the running
+//! The database does not show why events wait, or whether new ones would, so these commands ask the running
 //! instance. If none answers for the connector, they say that they cannot tell.
 
 #[cfg(test)]
@@ -20,7 +20,8 @@ use super::{Exit, connector_info};
 use crate::clock;
 use crate::config::{Connector, Environment};
 use crate::model::{
-    BacklogTrend, Blocker, Cause, Fix, Problem, ProblemSeverity, SlotName, format_age, shell_word,
+    BacklogTrend, Blocker, Cause, Fix, OldestEvent, Problem, ProblemSeverity, SlotName, format_age,
+    shell_word,
 };
 use crate::ops::{BlockerView, ConnectorInfo, ProblemView, Runbook};
 use crate::spelling::spell;
@@ -215,6 +216,24 @@ impl CommandVerdict {
         causes.sort();
         let problems = causes.into_iter().map(|cause| Problem::new(cause, ""));
         self.found.extend(problems.map(|it| ProblemView::from(&it)));
+    }
+
+    /// Withdraws the instance's report of late events if the database, which is asked later, has none.
+    /// An instance keeps its last measurement for some seconds, as after a skip.
+    pub(super) fn update_lateness(&mut self, oldest: OldestEvent) {
+        if !matches!(oldest, OldestEvent::None | OldestEvent::Recent(_)) {
+            return;
+        }
+
+        let causes = [Cause::EventsLate, Cause::RowsLate].map(Cause::name);
+        self.reported
+            .retain(|problem| !causes.contains(&problem.cause.as_str()));
+        if let Some(activity) = &mut self.activity {
+            let is_late = |seconds: &mut f64| OldestEvent::with_age_seconds(*seconds).is_late();
+            if activity.delay_seconds.take_if(is_late).is_some() {
+                activity.backlog_trend = None;
+            }
+        }
     }
 
     /// Describes the blockers, and the instance's problems other than theirs.

@@ -315,6 +315,25 @@ fn only_this_connectors_active_instance_can_say_ok() {
 }
 
 #[test]
+fn late_events_end_once_the_database_is_known_to_have_none() {
+    for cause in [Cause::EventsLate, Cause::RowsLate] {
+        for (oldest, exit) in [
+            (OldestEvent::None, Exit::Clean),
+            (OldestEvent::with_age_seconds(1.0), Exit::Clean),
+            (OldestEvent::Unknown, Exit::Failed),
+            (OldestEvent::with_age_seconds(61.0), Exit::Failed),
+        ] {
+            let mut verdict = ask(&provoke(cause).0);
+            verdict.update_lateness(oldest);
+
+            assert_eq!(verdict.exit(), exit, "{cause}: {oldest:?}");
+            let delay = verdict.activity.unwrap().delay_seconds;
+            assert_eq!(delay.is_some(), exit == Exit::Failed, "{cause}: {oldest:?}");
+        }
+    }
+}
+
+#[test]
 fn what_a_command_finds_counts_without_an_instance() {
     let mut verdict = CommandVerdict::unknown("none responds".to_owned());
     verdict.add_found([Cause::GapUnverified]);
