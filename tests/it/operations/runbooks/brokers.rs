@@ -2,11 +2,10 @@
 
 use super::{READY, keys, setup, wait_for_delivery};
 use crate::support::database::TestDatabase;
-use crate::support::eventually;
 use crate::support::outboxd::State;
 use crate::support::runbook::RunbookRunner;
 use crate::support::services::{DedicatedKafka, Services};
-use crate::support::topic;
+use crate::support::{eventually, free_port, topic};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn poison_event_runbook_restores_delivery() {
@@ -134,6 +133,23 @@ async fn throttling_and_broker_outage_runbooks_restore_delivery() {
     runbook.run_next_until("outboxd status", &["0 events", READY]);
     runbook.assert_finished();
 
+    // The verification passes at a healthy standby too.
+    let mut second = super::setup(&database);
+    second.set("outboxd.http.port", &free_port().to_string());
+    let standby = second.spawn();
+    standby.wait_for_state(State::Standby).await;
+    let mut at_standby = RunbookRunner::open(
+        "broker-away#the-brokers-are-unavailable",
+        &database,
+        &second,
+    );
+    at_standby.set_instance(&standby).await;
+    at_standby.set_variable("OUTBOXD_TEST_LATE_AFTER", "1");
+    eventually("the verification passes at the standby", async || {
+        is_verified(&at_standby).then_some(())
+    })
+    .await;
+
     // Next, the broker becomes unavailable.
     kafka.stop(true);
     database.insert_event("CLM-2", "{}").await;
@@ -143,9 +159,20 @@ async fn throttling_and_broker_outage_runbooks_restore_delivery() {
     let body = outboxd.wait_for_ready_status(503).await;
     assert!(body.contains(r#""runbook":"broker-away""#), "{body}");
     runbook.run_next_until("/health/ready", &["broker-away", "read by         outboxd"]);
+    assert!(!is_verified(&runbook));
+    eventually("the verification fails at the standby", async || {
+        (!is_verified(&at_standby)).then_some(())
+    })
+    .await;
     kafka.restart();
     runbook.run_next("--list");
     wait_for_delivery(&outboxd, &database).await;
     runbook.run_next_until("outboxd health", &["0 events"]);
     runbook.assert_finished();
+    assert!(is_verified(&at_standby));
+}
+
+fn is_verified(runbook: &RunbookRunner) -> bool {
+    let output = runbook.command_with("outboxd health").output();
+    output.expect("run bash").status.success()
 }
