@@ -2,6 +2,7 @@
 
 mod adopt;
 mod check;
+mod functions;
 mod skip;
 mod status;
 mod teardown;

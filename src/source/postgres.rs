@@ -67,11 +67,11 @@ pub(crate) use session::cleanup::{TupleVersion, VersionVisitor};
 pub(crate) use session::gap::{SessionActivity, SessionState, not_written_by, written_before};
 pub(crate) use session::holding_slot::FirstStartFacts;
 pub use session::horizon::Horizon;
-pub(crate) use session::inspect::LastInspection;
 pub use session::inspect::{
     APPLICATION_NAME, Facts, OtherTable, Pending, PublicationFacts, PublishedTable, RoleFacts,
     ServerFacts, SlotFacts, SlotHolder, StreamFacts, slot_mark, try_replication_login,
 };
+pub(crate) use session::inspect::{DeniedFunction, LastInspection};
 pub(crate) use session::lineage::{KnownOutboxes, Lineage, TableHistories};
 pub(crate) use session::lock_wait;
 pub(crate) use session::observation::{

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
+use super::functions::check_functions;
 use crate::config::PostgresSettings;
 use crate::driver::Output;
 use crate::model::finding::Finding;
@@ -29,23 +30,29 @@ pub(super) async fn check_database(
 ) -> (Vec<Finding>, TopicSample) {
     let source = &config.source;
     let store = WalStore::for_command(config);
+    let mut findings = Vec::new();
     let inspection = async {
         let database = Database::connect(source).await?;
+        findings.extend(check_functions(&database, source).await);
         let facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
         let survey = Survey::for_command(&database, &store, facts).await?;
         Ok((database, survey))
     };
     let (database, mut survey) = match inspection.await {
         Ok(result) => result,
-        Err(error) => return (vec![diagnose_login(&error, source)], TopicSample::default()),
+        Err(error) => {
+            findings.push(diagnose_login(&error, source));
+            return (findings, TopicSample::default());
+        }
     };
     let outcome = survey.rehearse(&database).await;
     if let Some(refusal) = survey.exclusive_finding(outcome) {
-        return (vec![refusal], TopicSample::default());
+        findings.push(refusal);
+        return (findings, TopicSample::default());
     }
 
     let facts = &survey.facts;
-    let mut findings = Vec::from_iter(survey.owner_finding());
+    findings.extend(survey.owner_finding());
     let of_slot = Box::pin(check_slot(&database, &survey)).await;
     findings.extend(survey.findings(survey.strict_checklist(), of_slot));
     findings.extend(survey.unknown.iter().cloned());

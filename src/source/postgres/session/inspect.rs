@@ -8,6 +8,7 @@
 //! Catalog views differ between versions, so wide views are read as JSON with optional keys.
 
 mod backlog;
+mod functions;
 mod identity;
 mod outbox;
 mod pending;
@@ -19,6 +20,7 @@ mod server;
 mod slot;
 mod table;
 
+pub(crate) use functions::DeniedFunction;
 pub use pending::Pending;
 pub use publication::{PublicationFacts, PublishedTable, slot_mark};
 pub(crate) use recheck::LastInspection;

@@ -55,6 +55,13 @@ const PARTITION: &str = "SET ROLE $N_app;
     GRANT SELECT ON outbox TO $N;
     RESET ROLE";
 
+/// Leaves only the operators, and the function without which no command connects. The connector then
+/// delivers only if `check` knows every function that it calls.
+const REVOKE_FUNCTIONS: &str = "DO $$DECLARE f regprocedure; BEGIN
+    FOR f IN SELECT oid FROM pg_proc WHERE starts_with(proname, 'pg_') AND proname <> 'pg_backend_pid'
+        AND oid NOT IN (SELECT oprcode FROM pg_operator)
+    LOOP EXECUTE format('REVOKE EXECUTE ON FUNCTION %s FROM PUBLIC', f); END LOOP; END$$";
+
 /// How the other subscriber's table is published.
 const OTHER_TABLE: &str =
     "SELECT coalesce(jsonb_agg(t), '[]') FROM pg_publication_tables t WHERE tablename = 'other'";
@@ -273,6 +280,20 @@ async fn fixes_for_tables_are_harmless() {
 async fn fixes_for_privileges_are_harmless() {
     follow_each(&[
         Case {
+            breaking_sql: &[
+                "REVOKE EXECUTE ON FUNCTION pg_copy_logical_replication_slot(name, name, boolean) FROM PUBLIC",
+            ],
+            finding: "error: Role $N lacks EXECUTE on pg_copy_logical_replication_slot,",
+            fix: "GRANT EXECUTE",
+            ..DEFAULTS
+        },
+        Case {
+            breaking_sql: &[REVOKE_FUNCTIONS],
+            finding: "error: Role $N lacks EXECUTE",
+            fix: "GRANT EXECUTE ON FUNCTION pg_control_system()",
+            ..DEFAULTS
+        },
+        Case {
             breaking_sql: &[ROW_SECURITY],
             finding: "no policy grants access to any row",
             fix: "CREATE POLICY",
@@ -343,7 +364,8 @@ async fn follow(case: &Case) {
     }
 
     let before = deployment.relay.setup.run_command("check", &[]);
-    let fix = fix_below(&before.stdout, case.finding);
+    let finding = case.finding.replace("$N", deployment.source.name());
+    let fix = fix_below(&before.stdout, &finding);
     assert!(fix.contains(case.fix), "{before}");
     let mut steps = if fix.starts_with("->") {
         vec![setup_step(&fix)]
@@ -365,7 +387,7 @@ async fn follow(case: &Case) {
 
     let after = deployment.relay.setup.run_command("check", &[]);
     let is_fixed =
-        !after.stdout.contains(case.finding) && after.stdout.contains("errors: 0, waiting: 0,");
+        !after.stdout.contains(&finding) && after.stdout.contains("errors: 0, waiting: 0,");
     assert!(is_fixed, "not fixed by {fix}: {after}");
     let assert_unchanged = format!("DO $$BEGIN ASSERT (TABLE original) = ({OTHER_TABLE}); END$$");
     administer(&deployment, &assert_unchanged).await;
