@@ -313,6 +313,26 @@ impl Setup {
         output
     }
 
+    /// Runs several commands at the same time. Each is given as its words and its arguments.
+    pub fn run_concurrently(&self, commands: &[(&[&str], &[&str])]) -> Vec<CommandOutput> {
+        // Building a command rewrites the files, so none may have started yet.
+        let build = |(subcommand, arguments): &(&[&str], &[&str])| {
+            let mut command = self.build_command(subcommand);
+            command.args(*arguments);
+            command
+        };
+        let commands = Vec::from_iter(commands.iter().map(build));
+
+        std::thread::scope(|scope| {
+            let start = |mut command: Command| scope.spawn(move || command.output());
+            let threads = Vec::from_iter(commands.into_iter().map(start));
+            let outputs = threads.into_iter().map(|thread| thread.join().unwrap());
+            outputs
+                .map(|output| CommandOutput::from_output(output.expect("start outboxd")))
+                .collect()
+        })
+    }
+
     /// Runs a command on a pseudo-terminal of 24 rows. Both its streams become `stdout`.
     pub fn run_on_terminal(
         &self,

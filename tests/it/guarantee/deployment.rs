@@ -2,7 +2,7 @@
 
 use super::form::Form;
 pub use super::form::STRING_CONVERTER;
-use super::oracle::{Event, Oracle, Process, Promise};
+use super::oracle::{Event, Oracle, Process, Promise, assert_commands_agree};
 use super::relay::{Gap, Relay, Verdict};
 use super::source::{Loss, Source};
 pub use super::writer::Rows;
@@ -382,6 +382,15 @@ impl Deployment {
 
     pub async fn assert_delivered_without_page(&mut self) {
         self.oracle.assert_delivered_without_page(&self.relay).await;
+    }
+
+    /// Asks the commands, for a scenario that does not end with a green verdict.
+    pub async fn assert_commands_agree(&self) {
+        let has_looked = |verdict: &Verdict| verdict.gaps_stored;
+        self.relay
+            .wait_until("outboxd has looked for gaps", has_looked)
+            .await;
+        assert_commands_agree(&self.relay).await;
     }
 
     pub async fn assert_waiting(&mut self, causes: &[&str]) -> Process {

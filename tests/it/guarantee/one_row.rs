@@ -55,4 +55,5 @@ pub async fn skipped_id_is_used_again_and_lost(source: Box<dyn Source>) {
     let on_call = deployment.relay.on_call();
     assert_eq!(on_call.state_of(&id.to_string()), "unknown");
     deployment.assert_gap_is_open().await;
+    deployment.assert_commands_agree().await;
 }

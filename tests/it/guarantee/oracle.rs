@@ -1,13 +1,15 @@
 //! Compares the committed events with the broker's records, the stored gaps and the verdict.
 //!
 //! There is one check for each state that the guarantee allows: delivered, visibly waiting, and covered
-//! by a stored gap. Every scenario ends in the first.
+//! by a stored gap. Every scenario ends in the first, where the commands must agree with the relay.
 
+mod commands;
 mod tally;
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant, SystemTime};
 
+pub use self::commands::assert_commands_agree;
 pub use self::tally::Tally;
 use super::form::{Content, Form};
 use super::relay::{Gap, Relay, Verdict};
@@ -108,9 +110,10 @@ impl Oracle {
 
         let is_green = |verdict: &Verdict| {
             let has_no_gap = verdict.has_audited_gaps() && verdict.gaps.is_empty();
-            (verdict.is_quiet() && has_no_gap && relay.list_gaps().code == 0).then_some(())
+            (verdict.is_quiet() && has_no_gap).then_some(())
         };
         relay.wait_until("the verdict is green", is_green).await;
+        assert_commands_agree(relay).await;
     }
 
     /// Like [`Self::assert_delivered`], but a period may remain unverified.
@@ -123,6 +126,7 @@ impl Oracle {
         };
         let description = "outboxd is ready, and the audits have ended";
         assert!(relay.wait_until(description, is_quiet).await);
+        assert_commands_agree(relay).await;
     }
 
     /// Checks that every event arrives, in the order of its key.

@@ -80,6 +80,7 @@ pub async fn slot_is_renamed_without_a_record(source: Box<dyn Source>) {
     );
     deployment.start().await;
     deployment.wait_for_last_event().await;
+    deployment.assert_commands_agree().await;
 }
 
 pub async fn slot_name_and_tables_change_at_once(source: Box<dyn Source>) {
@@ -96,6 +97,7 @@ pub async fn slot_name_and_tables_change_at_once(source: Box<dyn Source>) {
     deployment.relay.setup.connector = former;
     deployment.start().await;
     deployment.wait_for_last_event().await;
+    deployment.assert_commands_agree().await;
 }
 
 pub async fn publication_is_renamed(source: Box<dyn Source>) {
@@ -196,6 +198,7 @@ pub async fn connector_is_renamed_after_a_purge(source: Box<dyn Source>) {
         deployment.start().await;
         deployment.write(OUTBOX, 1, Rows::Kept).await;
         deployment.assert_gap_is_open().await;
+        deployment.assert_commands_agree().await;
         deployment.stop().await;
     }
 }

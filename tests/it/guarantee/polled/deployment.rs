@@ -2,7 +2,7 @@
 
 use super::source::{Extras, Source};
 use crate::guarantee::deployment::{MAX_MESSAGE_BYTES, STRING_CONVERTER, find_between};
-use crate::guarantee::oracle::{Event, Oracle, Promise};
+use crate::guarantee::oracle::{Event, Oracle, Promise, assert_commands_agree};
 use crate::guarantee::relay::{Relay, Verdict};
 use crate::support::missing_events::run_as_printed;
 use crate::support::outboxd::CommandOutput;
@@ -228,17 +228,11 @@ impl Deployment {
     pub async fn assert_delivered(&mut self) {
         self.assert_arrived().await;
 
-        let is_green = |verdict: &Verdict| {
-            let status = verdict.is_quiet().then(|| self.run("status"))?;
-            let mut counts = status
-                .stdout
-                .lines()
-                .filter(|line| line.starts_with("pending "));
-            (status.code == 0 && counts.all(|line| line.ends_with(" 0 rows"))).then_some(())
-        };
+        let is_green = |verdict: &Verdict| verdict.is_quiet().then_some(());
         self.relay
             .wait_until("the verdict is green", is_green)
             .await;
+        assert_commands_agree(&self.relay).await;
         self.assert_arrived().await;
     }
 }
