@@ -194,6 +194,10 @@ async fn follower_leaves_the_last_slot_and_gives_way_to_the_server() {
 
     let mut follower = follow(&setup, &[]).await;
     assert_fails(&setup, &[], "the last free one");
+    // Nor does the search for a backlog take it.
+    database.insert_event("CLM-1", "{}").await;
+    let status = setup.run_command("status", &[]);
+    status.assert_exit(1, &["no free replication slot to spare"]);
 
     set_standbys("*").await;
     assert_ends(&mut follower, 1, "synchronous standby").await;
