@@ -149,3 +149,36 @@ fn identity_advice(outbox: &OutboxFacts) -> String {
         outbox.table.name
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::samples;
+    use crate::source::postgres::{Partition, Storage, publication_creation};
+
+    #[test]
+    fn updates_are_published_only_if_every_partition_is_known_to_have_an_identity() {
+        let (key, full, none) = (Some(vec!["id".to_owned()]), None, Some(Vec::new()));
+        for (storage, identities, expected) in [
+            (Storage::Logged, vec![key.clone()], true),
+            (Storage::Logged, vec![key.clone(), full.clone()], true),
+            (Storage::Foreign, vec![], true),
+            (Storage::Logged, vec![none.clone()], false),
+            (Storage::Logged, vec![key, full, none], false),
+            // The identities have not been read.
+            (Storage::Logged, vec![], false),
+        ] {
+            let mut stream = samples::facts().stream;
+            let outbox = &mut stream.tables[0];
+            let mut name = outbox.table.name.clone();
+            name.name.push_str("_1");
+            outbox.table.partitioned = true;
+            outbox.partitions = vec![Partition { name, storage }];
+            outbox.facts.partition_identities.clone_from(&identities);
+
+            let may_join = !outbox.lacks_identity_for(stream.publication.as_ref().unwrap());
+            assert_eq!(may_join, expected, "{identities:?}");
+            let sql = publication_creation(&samples::config().source, &stream.tables);
+            assert_eq!(sql.contains("update"), expected, "{identities:?}: {sql}");
+        }
+    }
+}

@@ -226,6 +226,7 @@ mod tests {
                     name: table_name("outbox_2026"),
                     storage: Storage::Logged,
                 }];
+                outbox.facts.partition_identities = vec![outbox.identity.clone()];
                 change(stream);
             })
         };

@@ -7,7 +7,7 @@ use super::{PublicationFacts, PublishedTable};
 use crate::model::{Operations, RelationId};
 use crate::source::advisory::Advisory;
 use crate::source::postgres::{Database, SourceError, SourceOptions};
-use crate::source::table::{Generated, OutboxFacts};
+use crate::source::table::{Generated, OutboxFacts, Partition, Storage};
 
 /// Selects the distinct replica identities of each table's partitions: NULL for FULL, and an empty
 /// array for none.
@@ -77,6 +77,16 @@ impl PublicationFacts {
     }
 }
 
+/// Returns whether each partition has a replica identity, or `None` if theirs have not been read. A
+/// foreign table needs none, because it is never published.
+fn have_identities(partitions: &[Partition], identities: &[Option<Vec<String>>]) -> Option<bool> {
+    let is_local = |partition: &Partition| !matches!(partition.storage, Storage::Foreign);
+    if identities.is_empty() && partitions.iter().any(is_local) {
+        return None;
+    }
+    Some(!identities.iter().flatten().any(Vec::is_empty))
+}
+
 impl OutboxFacts {
     /// Returns the columns of the replica identities of the table and its partitions. `None` is FULL.
     fn identities(&self) -> impl Iterator<Item = Option<&Vec<String>>> {
@@ -84,10 +94,10 @@ impl OutboxFacts {
         of_partitions.chain([&self.identity]).map(Option::as_ref)
     }
 
-    /// Returns whether the table and each of its partitions have a replica identity.
+    /// Returns whether the table and each of its partitions are known to have a replica identity.
     pub(crate) fn has_identity(&self) -> bool {
-        let mut of_partitions = self.facts.partition_identities.iter().flatten();
-        self.table.usable_identity && !of_partitions.any(Vec::is_empty)
+        let of_partitions = have_identities(&self.partitions, &self.facts.partition_identities);
+        self.table.usable_identity && of_partitions == Some(true)
     }
 
     fn is_in_an_identity(&self, column: &String) -> bool {
