@@ -157,6 +157,16 @@ impl EventTranslator {
         self.settings.selection.is_unrouted(&relation.table)
     }
 
+    /// Returns whether an unlisted table has the columns from which this connector builds events.
+    fn resembles_outbox(&self, relation: &Relation) -> bool {
+        let selection = &self.settings.selection;
+        if selection.names_columns() {
+            selection.resembles_outbox(|name| has_column(relation, name))
+        } else {
+            self.router_plan(relation).is_some()
+        }
+    }
+
     /// Returns the router's plan for a table, if the router handles it and finds its columns.
     pub(super) fn router_plan(&self, relation: &Relation) -> Option<Plan> {
         let plan = self.router.plan(relation).ok();
@@ -206,7 +216,7 @@ impl EventTranslator {
             TableKind::Foreign if !selection.is_ignored(&relation.table) => {
                 StreamTable::Foreign(ForeignTable {
                     name: relation.table.clone(),
-                    resembles_outbox: selection.resembles_outbox(|name| has_column(relation, name)),
+                    resembles_outbox: self.resembles_outbox(relation),
                 })
             }
             TableKind::PassedOver(_) | TableKind::Foreign => StreamTable::Ignored,

@@ -275,7 +275,13 @@ impl TableSelection {
         (self.unrouted()?.operations)(table).err()
     }
 
-    /// Returns whether a table has enough of the outbox columns to be considered an outbox.
+    /// Returns whether the settings name the columns that identify an outbox.
+    pub(crate) fn names_columns(&self) -> bool {
+        !self.columns.is_empty()
+    }
+
+    /// Returns whether a table has enough of the outbox columns to be considered an outbox. If the
+    /// settings name none, every table has.
     pub fn resembles_outbox(&self, has_column: impl Fn(&str) -> bool) -> bool {
         let matching_columns = self.columns.iter().filter(|column| has_column(column));
         matching_columns.count() * 2 > self.columns.len() || self.columns.is_empty()

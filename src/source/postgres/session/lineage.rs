@@ -68,18 +68,19 @@ impl KnownOutboxes {
         }
     }
 
-    /// Returns whether a table has most of an outbox's columns. Where no router names them, they
+    /// Returns whether a table has most of an outbox's columns. Where the settings do not name them, they
     /// are all the columns of a known outbox.
     fn resembles_outbox(
         &self,
         selection: &TableSelection,
         has_column: impl Fn(&str) -> bool,
     ) -> bool {
-        let uses_selection = selection.has_router() || self.column_lists.is_empty();
+        let uses_selection = selection.names_columns() || self.column_lists.is_empty();
         uses_selection && selection.resembles_outbox(&has_column)
             || self.column_lists.iter().any(|(columns, outbox)| {
                 let shared = columns.iter().filter(|column| has_column(column));
-                selection.is_unrouted(outbox) && shared.count() * 2 > columns.len()
+                let is_unnamed = !selection.names_columns() || selection.is_unrouted(outbox);
+                is_unnamed && shared.count() * 2 > columns.len()
             })
     }
 
