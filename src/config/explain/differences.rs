@@ -198,11 +198,11 @@ fn postgres_differences(config: &PostgresSettings, raw: &RawConfig) -> Vec<Strin
         ),
         (
             config.source.autocreate == PublicationAutocreate::Unsaid,
-            "A missing publication is created for the outbox tables only; Debezium's default, all_tables, requires a superuser and publishes every table.",
+            "A missing publication is created for the outbox tables only, unless this is a superuser's registered connector with the event router; Debezium's default, all_tables, requires a superuser and publishes every table.",
         ),
         (
             config.source.autocreate == PublicationAutocreate::Filtered,
-            "Tables missing from the publication are added before the slot is created, and tables are never removed; Debezium replaces the publication's table list.",
+            "Tables missing from the publication are added before the slot is created, as are new and recreated outboxes later, and tables are never removed; Debezium replaces the publication's table list.",
         ),
         (
             config.heartbeat.is_some(),

@@ -366,7 +366,7 @@ fn messages(reader: &mut ConfigReader<'_>, is_enabled: bool) -> Option<Option<Na
 }
 
 /// Resolves `publication.autocreate.mode`. Debezium defaults to `all_tables`, which requires a
-/// superuser and streams every table in the database, so outboxd uses it only on request.
+/// superuser and streams every table in the database, so an unset mode stays distinct from it.
 fn autocreate(reader: &mut ConfigReader<'_>) -> Option<PublicationAutocreate> {
     const KEY: &str = "publication.autocreate.mode";
     if reader.text(KEY).is_none() && reader.has_no_error(KEY) {

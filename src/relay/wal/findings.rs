@@ -3,6 +3,7 @@
 //! The checks are pure functions, so that `check`, the preflight and the running relay (rule R8)
 //! reach the same result.
 
+mod all_tables;
 mod alteration;
 mod awaited_table;
 pub(crate) mod conversion;
@@ -27,6 +28,7 @@ mod unrouted;
 mod warning_log;
 mod younger_slot;
 
+pub(crate) use all_tables::{creation_options, expects_debezium_default};
 pub(crate) use alteration::replica_identity_sql;
 pub(crate) use awaited_table::AwaitedTable;
 pub(super) use copied_database::is_copied_database;

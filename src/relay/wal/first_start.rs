@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::failover::apply_failover;
-use super::findings::AwaitedTable;
+use super::findings::{AwaitedTable, creation_options, expects_debezium_default};
 use super::holding_slot::HoldingSlot;
 use super::partition_topics::check_partition_topics;
 use super::table_wait::TableWait;
@@ -239,10 +239,12 @@ impl<'c> FirstStart<'c> {
         facts: &FirstStartFacts,
         awaited: Option<&AwaitedTable>,
     ) -> Result<Option<Lsn>, SourceError> {
-        let mut source = SourceOptions::clone(&self.config.source);
-        if awaited.is_some() {
-            source.autocreate = PublicationAutocreate::AllTables;
-        }
+        let role = if stream.publication.is_none() && expects_debezium_default(self.config) {
+            session.facts(&self.config.source).await?.role
+        } else {
+            None
+        };
+        let source = creation_options(self.config, role.as_ref(), &stream.tables);
 
         let found = facts.holding_slot.as_ref();
         let holding_slot = &mut self.holding_slot;

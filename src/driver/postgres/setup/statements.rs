@@ -12,7 +12,8 @@ use crate::config::PostgresSettings;
 use crate::driver::setup::{ColumnTypes, event_columns};
 use crate::model::{PublicationName, TableName};
 use crate::relay::wal::findings::{
-    check_addable, check_omitted_operations, check_publishable, replica_identity_sql,
+    check_addable, check_omitted_operations, check_publishable, creation_options,
+    replica_identity_sql,
 };
 use crate::router;
 use crate::source::postgres::{
@@ -21,7 +22,6 @@ use crate::source::postgres::{
 
 const OUTBOX_SQL: &str = include_str!("../../../../sql/outbox.sql");
 pub(super) const ROLE_SQL: &str = include_str!("../../../../sql/role.sql");
-const PUBLICATION_SQL: &str = include_str!("../../../../sql/publication.sql");
 
 /// Placeholder for the role's password, which psql replaces with a literal.
 pub(super) const PASSWORD_PLACEHOLDER: &str = ":'password'";
@@ -295,25 +295,18 @@ fn plan_publication_step(
         return step(description, sql);
     }
 
-    let create = |sql: String| {
-        let sql = if is_superuser(facts) {
-            sql
-        } else {
-            owned_publication_sql(&config.source, &sql)
-        };
-        step(description, Some(sql))
-    };
-    if tables.is_empty() {
-        return create(format!("CREATE PUBLICATION {quoted_name};"));
-    }
-    let names: Vec<String> = tables.iter().map(publication_member).collect();
+    let role = facts.and_then(|facts| facts.role.as_ref());
     let outboxes = facts.map_or(&[][..], |facts| facts.stream.tables.as_slice());
-    let parameters = config.source.publication_parameters(outboxes);
-    let sql = extract_statement(PUBLICATION_SQL, "CREATE PUBLICATION claims_outbox_pub")
-        .replace("publish = 'insert, update'", &parameters)
-        .replace("claims_outbox_pub", &quoted_name)
-        .replace("public.outbox", &names.join(", "));
-    create(sql)
+    let source = creation_options(config, role, outboxes);
+    let members = Vec::from_iter(tables.iter().map(publication_member));
+    let sql = source.publication_creation_for(&members.join(", "), outboxes);
+
+    // Only a superuser can own a publication of all tables.
+    if is_superuser(facts) || source.publishes_all_tables(outboxes) {
+        step(description, Some(sql))
+    } else {
+        step(description, Some(owned_publication_sql(&source, &sql)))
+    }
 }
 
 fn plan_store_step(has_store: bool, config: &PostgresSettings) -> SetupStep {

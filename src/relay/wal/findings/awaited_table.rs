@@ -1,12 +1,12 @@
 //! Decides whether a connector that has no outbox yet waits for one, instead of refusing to start.
 //!
 //! Waiting is of use only if the future table's first event reaches the stream. That takes a
-//! publication of all tables, or of the table's schema. Such a publication is created only if the file
-//! asks for it, or for a registered connector, for which Debezium would create it too.
+//! publication of all tables, or of the table's schema. `all_tables` says when one is created.
 //!
 //! Updates and deletes are never published for all tables. A connector that wants them waits
 //! without a position, and begins with a snapshot.
 
+use super::all_tables::{creation_options, expects_debezium_default};
 use super::{other_tables, table};
 use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, Severity};
@@ -49,13 +49,11 @@ impl AwaitedTable {
         let is_published = match &stream.publication {
             Some(publication) => awaited.is_covered(publication, first_start, config),
             None => {
-                let autocreate = config.source.autocreate;
-                let is_allowed = autocreate == PublicationAutocreate::AllTables
-                    || autocreate == PublicationAutocreate::Unsaid && is_registered;
-                let is_superuser = facts.role.as_ref().is_some_and(|role| role.superuser);
                 let wanted = config.source.tables.expected_operations();
                 awaited.defers_publication = !wanted.is_inserts_only();
-                is_allowed && (is_superuser || awaited.defers_publication)
+                let source = creation_options(config, facts.role.as_ref(), &stream.tables);
+                source.autocreate == PublicationAutocreate::AllTables
+                    || awaited.defers_publication && expects_debezium_default(config)
             }
         };
         is_published.then_some(awaited)
@@ -216,8 +214,10 @@ mod tests {
 
             let mut case = Case::new(autocreate).registered();
             assert_eq!(case.waits(), for_registered, "{autocreate:?}");
-            case.facts.role.as_mut().unwrap().superuser = false;
-            assert!(!case.waits(), "{autocreate:?}");
+            // The server decides whether another role may do as the file asks.
+            let role = case.facts.role.as_mut().unwrap();
+            (role.superuser, role.may_create) = (false, true);
+            assert_eq!(case.waits(), for_file, "{autocreate:?}");
         }
     }
 

@@ -130,18 +130,20 @@ fn check_publication_creation(
         return None;
     }
 
-    let reason = if source.publishes_all_tables(&stream.tables) {
-        " (publication.autocreate.mode=all_tables requires a superuser)"
-    } else if role.may_create && stream.tables.iter().all(|outbox| outbox.owned) {
+    let (publication, name) = (&source.publication, &role.name);
+    if role.may_create && source.publishes_all_tables(&stream.tables) {
+        let message = format!(
+            "Publication {publication} does not exist, and `run` will try to create it for all tables. Role {name} is \
+             no superuser, so the server will refuse that, unless a managed service allows it."
+        );
+        return Some(Finding::warning(message, create_with_setup(config)));
+    }
+    if role.may_create && stream.tables.iter().all(|outbox| outbox.owned) {
         return None;
-    } else {
-        ""
-    };
+    }
 
-    let message = format!(
-        "Publication {} does not exist, and role {} may not create it{reason}.",
-        source.publication, role.name
-    );
+    let message =
+        format!("Publication {publication} does not exist, and role {name} may not create it.");
     Some(Finding::error(message, create_with_setup(config)))
 }
 

@@ -14,26 +14,32 @@ use crate::source::table::OutboxFacts;
 /// Publishing updates or deletes for a table without a replica identity makes the application's
 /// statements fail. They are therefore published only for a list of tables that all have one.
 pub fn publication_creation(options: &SourceOptions, tables: &[OutboxFacts]) -> String {
-    let name = escape_identifier(options.publication.as_str());
-    if options.publishes_all_tables(tables) {
-        let via_root = options.via_root_parameter(tables);
-        return format!(
-            "CREATE PUBLICATION {name} FOR ALL TABLES WITH (publish = 'insert'{via_root});"
-        );
-    }
-
-    // Logical decoding messages do not need a table in the publication.
-    if tables.is_empty() {
-        return format!("CREATE PUBLICATION {name};");
-    }
-    format!(
-        "CREATE PUBLICATION {name} FOR TABLE {} WITH ({});",
-        format_table_list(tables),
-        options.publication_parameters(tables)
-    )
+    options.publication_creation_for(&format_table_list(tables), tables)
 }
 
 impl SourceOptions {
+    /// Like [`publication_creation`], for a list of `members` that need not exist yet.
+    pub(crate) fn publication_creation_for(
+        &self,
+        members: &str,
+        outboxes: &[OutboxFacts],
+    ) -> String {
+        let name = escape_identifier(self.publication.as_str());
+        if self.publishes_all_tables(outboxes) {
+            let via_root = self.via_root_parameter(outboxes);
+            return format!(
+                "CREATE PUBLICATION {name} FOR ALL TABLES WITH (publish = 'insert'{via_root});"
+            );
+        }
+
+        // Logical decoding messages do not need a table in the publication.
+        if members.is_empty() {
+            return format!("CREATE PUBLICATION {name};");
+        }
+        let parameters = self.publication_parameters(outboxes);
+        format!("CREATE PUBLICATION {name} FOR TABLE {members} WITH ({parameters});")
+    }
+
     /// Returns whether a new publication is FOR ALL TABLES, instead of listing these outboxes.
     pub(crate) fn publishes_all_tables(&self, outboxes: &[OutboxFacts]) -> bool {
         self.autocreate == PublicationAutocreate::AllTables
@@ -41,7 +47,7 @@ impl SourceOptions {
     }
 
     /// Returns the parameters of a new publication that lists these outboxes.
-    pub(crate) fn publication_parameters(&self, outboxes: &[OutboxFacts]) -> String {
+    fn publication_parameters(&self, outboxes: &[OutboxFacts]) -> String {
         let mut operations = Operations::INSERTS;
         if outboxes.iter().all(OutboxFacts::can_publish_updates) {
             operations = self.wanted_operations(outboxes);
@@ -105,7 +111,17 @@ pub async fn create_publication(
     tables: &[OutboxFacts],
 ) -> Result<(), SourceError> {
     let sql = publication_creation(options, tables);
-    execute_publication_change(database, options, "creating the publication", &sql).await
+    let mut result =
+        execute_publication_change(database, options, "creating the publication", &sql).await;
+    if let Err(SourceError::Server { code, hint, .. }) = &mut result
+        && code == "42501"
+        && options.publishes_all_tables(tables)
+    {
+        *hint = "; this role may not publish all tables, so let a superuser create the publication with \
+                 `outboxd setup FILE --apply --as URL`, or set publication.autocreate.mode=filtered"
+            .to_owned();
+    }
+    result
 }
 
 /// Adds tables to the publication.

@@ -92,3 +92,14 @@ fn names_come_from_the_configuration() {
     );
     assert!(!script.contains("x'y"), "{script}");
 }
+
+#[test]
+fn publication_has_all_tables_on_request() {
+    let statements = sql(&steps_with(&["publication.autocreate.mode=all_tables"]));
+    let creation =
+        r#"CREATE PUBLICATION "claims_outbox_pub" FOR ALL TABLES WITH (publish = 'insert');"#;
+    assert!(
+        statements.iter().any(|sql| sql == creation),
+        "{statements:#?}"
+    );
+}

@@ -106,7 +106,7 @@ async fn fixes_for_publications_are_harmless() {
         },
         Case {
             breaking_sql: &["DROP PUBLICATION $N", DROP_KEY, DEFERRABLE_KEY],
-            finding: "requires a superuser",
+            finding: "may not create it",
             fix: "outboxd setup",
             autocreate: "all_tables",
             ..DEFAULTS
@@ -389,6 +389,9 @@ async fn follow(case: &Case) {
     let is_fixed =
         !after.stdout.contains(&finding) && after.stdout.contains("errors: 0, waiting: 0,");
     assert!(is_fixed, "not fixed by {fix}: {after}");
-    let assert_unchanged = format!("DO $$BEGIN ASSERT (TABLE original) = ({OTHER_TABLE}); END$$");
-    administer(&deployment, &assert_unchanged).await;
+    if case.autocreate != "all_tables" {
+        let assert_unchanged =
+            format!("DO $$BEGIN ASSERT (TABLE original) = ({OTHER_TABLE}); END$$");
+        administer(&deployment, &assert_unchanged).await;
+    }
 }
