@@ -33,6 +33,7 @@ mod published_tables;
 mod query_load;
 mod reconnecting;
 mod recovery_slot;
+mod resets;
 mod resuming;
 mod routine_events;
 mod routing;

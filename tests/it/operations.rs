@@ -21,4 +21,4 @@ mod runbooks;
 mod scaling;
 mod several_connectors;
 mod shutdown;
-mod week;
+pub(crate) mod week;

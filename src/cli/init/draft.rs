@@ -100,6 +100,9 @@ impl ConfigDraft {
                     "The slot tracks the delivered position; the publication selects the tables.",
                 ),
                 Setting::new("publication.name", slot_name(&connector)),
+                Setting::new("publication.autocreate.mode", "filtered").explain(
+                    "If the role owns the outbox, it is published again after it has been recreated.",
+                ),
             ]);
         }
         Self(settings)

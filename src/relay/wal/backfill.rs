@@ -1,4 +1,4 @@
-//! Publishes new outboxes, and sends the rows that they already contain.
+//! Publishes new and recreated outboxes, and sends the rows that they already contain.
 //!
 //! The transaction that publishes the tables also stores a gap. Until that gap says that the rows were
 //! acknowledged, every stream starts by sending them. `gaps::resolve` then checks whether any row had
@@ -12,7 +12,7 @@ use super::findings::NewOutboxes;
 use super::live_stream::LiveStream;
 use crate::clock;
 use crate::config::PostgresSettings;
-use crate::model::{ErrorChain, RelationId, TableName, list_names};
+use crate::model::{ErrorChain, Lsn, RelationId, TableName, list_names};
 use crate::ops::ConnectorStatus;
 use crate::relay::delivery::{Delivery, DeliveryHealth};
 use crate::relay::error::Failure;
@@ -61,7 +61,8 @@ impl Backfiller<'_> {
             stream.drain(delivery).await?;
         }
 
-        let backfill = self.run(&mut stream.health);
+        let delivered = stream.delivered(delivery);
+        let backfill = self.run(delivered, &mut stream.health);
         let backfill = stream.upstream.report_while(delivery.confirmed(), backfill);
         let outcome = tokio::select! {
             biased;
@@ -78,11 +79,12 @@ impl Backfiller<'_> {
         }
     }
 
-    /// Finishes any interrupted backfill, then publishes the new outboxes.
+    /// Finishes any interrupted backfill, then publishes the new outboxes. The broker has the events
+    /// before `delivered`.
     ///
     /// # Errors
     /// Fails only if a published table may have unsent rows, so that the stream must not continue.
-    async fn run(&self, health: &mut DeliveryHealth<'_>) -> Result<(), Failure> {
+    async fn run(&self, delivered: Lsn, health: &mut DeliveryHealth<'_>) -> Result<(), Failure> {
         let (stream, stored) = match self.inspect().await {
             Ok(inspection) => inspection,
             Err(error) if self.gaps.has_pending_backfill() => return Err(error.into()),
@@ -100,13 +102,21 @@ impl Backfiller<'_> {
                 .await?;
         }
         let new_outboxes = NewOutboxes::find(&stream, &stored, self.config);
-        let tables = stream.tables.iter();
-        let new_outboxes: Vec<_> = tables.filter(|it| new_outboxes.contains(it)).collect();
-        for batch in new_outboxes.chunks(MAX_BATCH) {
-            let tables = batch.iter().map(|outbox| &outbox.table);
-            let recreated = tables.filter(|it| known.origin(it.id, &it.name).is_recreated());
+        let is_recreated =
+            |it: &OutboxFacts| known.origin(it.table.id, &it.table.name).is_recreated();
+        let is_due = |outbox: &&OutboxFacts| {
+            let id = outbox.table.id;
+            new_outboxes.contains(outbox)
+                // The stored state may not show yet that it was published, and then removed.
+                && !self.gaps.has_published(id)
+                && (!is_recreated(outbox) || self.gaps.is_predecessor_delivered(id, delivered))
+        };
+        let due = Vec::from_iter(stream.tables.iter().filter(is_due));
+        for batch in due.chunks(MAX_BATCH) {
+            let recreated = batch.iter().filter(|it| is_recreated(it));
             let gap = Gap {
-                recreated: recreated.map(|it| it.name.to_string()).collect(),
+                recreated: recreated.map(|it| it.table.name.to_string()).collect(),
+                is_routine: batch.iter().all(|it| is_recreated(it)),
                 since: known.since.clone(),
                 ..Gap::default()
             };
@@ -149,6 +159,7 @@ impl Backfiller<'_> {
             .partition(|table| added.contains(&table.id));
         if let Some(uncommitted) = &uncommitted {
             uncommitted.session.commit_addition().await?;
+            self.gaps.on_published(added.iter().map(|table| table.id));
         }
         let failed: Vec<TableName> = failed.iter().map(|table| table.name.clone()).collect();
         self.report_failure(&failed, &reason);
@@ -278,6 +289,7 @@ impl Backfiller<'_> {
             for open in stored.gaps.open.iter_mut().filter(|open| open.id == gap.id) {
                 open.backfill = open.backfill.map(|backfill| Backfill { state, ..backfill });
                 open.is_tentative = state == BackfillState::Sent;
+                open.is_routine &= open.is_tentative;
             }
         };
         let database = self.connect().await?;

@@ -30,6 +30,11 @@ pub(super) struct LiveStream<'c> {
 }
 
 impl LiveStream<'_> {
+    /// Returns the position before which the broker has every event.
+    pub(super) fn delivered(&self, delivery: &Delivery) -> Lsn {
+        delivery.confirmed().lsn().max(self.start_lsn)
+    }
+
     /// Reads from the server, unless something else needs the loop's attention first: a stop, a
     /// delivery report, or a status update that is due.
     pub(super) async fn read_or_wake(

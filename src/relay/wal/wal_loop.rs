@@ -111,7 +111,8 @@ impl WalLoop<'_> {
         let mut has_handled = false;
         loop {
             let is_between_transactions = self.transactions.current().is_none();
-            if is_between_transactions && self.backfiller.gaps.take_backfill_request() {
+            let delivered = || self.stream.delivered(self.delivery);
+            if is_between_transactions && self.backfiller.gaps.take_backfill_request(delivered) {
                 Box::pin(self.backfiller.run_during(&mut self.stream, self.delivery)).await?;
                 if self.stream.stop.is_requested() {
                     return Ok(ControlFlow::Break(()));

@@ -21,7 +21,7 @@ use crate::model::{
     Column, ConnectorIdentity, Lsn, Relation, RelationId, SlotName, TableFacts, TableName,
     TypeNames, Xid,
 };
-use crate::source::table::{CapturedTable, OutboxFacts, Table};
+use crate::source::table::{CapturedTable, OutboxFacts, RowCondition, Table};
 
 type Result<T> = std::result::Result<T, SourceError>;
 
@@ -289,6 +289,7 @@ slot_session! {
         fn unused_tables(tables: &[RelationId]) -> HashSet<RelationId>;
         fn order_facts(tables: &[RelationId]) -> HashMap<RelationId, OrderFacts>;
         fn restored_rows(table: &Table) -> Option<RestoredRows>;
+        fn original_rows(table: &Table, is_restored: bool) -> RowCondition;
 
         // Cleanup
         fn prepare_for_cleaning() -> ();

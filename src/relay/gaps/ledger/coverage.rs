@@ -56,6 +56,11 @@ pub(crate) struct KnownTables {
     #[serde(serialize_with = "encode", deserialize_with = "decode")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     awaited: Vec<NameHash>,
+    /// The names whose tables were last seen in the publication, with all their rows and columns. It
+    /// outlasts the table, unlike its row filter. Releases up to 0.1.5 neither store nor keep it.
+    #[serde(serialize_with = "encode", deserialize_with = "decode")]
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    whole: BTreeSet<NameHash>,
     /// A time before which no other table was an outbox of this connector.
     pub(crate) since: GapBoundary,
     /// The [`selection_hash`](super::selection_hash) of the settings. Earlier releases store none.
@@ -184,10 +189,27 @@ impl KnownTables {
             absent.drain(..absent.len().saturating_sub(MAX_DROPPED));
         }
         self.unlisted_since.take_if(|_| self.dropped.is_empty());
+        self.whole
+            .retain(|name| names.contains(name) || self.dropped.contains(name));
 
-        let streamed = tables.iter().filter(|(_, name)| is_streamed(name));
+        let streamed = tables.iter();
+        let streamed = streamed.filter(|(id, name)| is_streamed(name) || self.contains_id(*id));
         self.ids = streamed.map(|(id, _)| id.0.to_be_bytes()).collect();
         (self.names, self.since) = (names, since);
+    }
+
+    /// Records whether the publication has all rows and columns of a streamed outbox.
+    pub(crate) fn set_whole(&mut self, table: &TableName, is_whole: bool) {
+        if is_whole {
+            self.whole.insert(hash(table));
+        } else {
+            self.whole.remove(&hash(table));
+        }
+    }
+
+    /// Returns whether the last outbox with this name is known to have been published whole.
+    pub(crate) fn was_whole(&self, table: &TableName) -> bool {
+        self.whole.contains(&hash(table))
     }
 
     pub(crate) fn contains(&self, table: &TableName) -> bool {
@@ -210,7 +232,9 @@ impl KnownTables {
     }
 
     pub(crate) fn origin(&self, id: RelationId, table: &TableName) -> OutboxOrigin {
-        let is_same = self.ids.is_empty() || self.contains_id(id);
+        // The list is also empty while every outbox waits to be published.
+        let are_ids_unknown = self.ids.is_empty() && self.selection.is_none();
+        let is_same = are_ids_unknown || self.contains_id(id);
         match self.contains(table) {
             true if is_same => OutboxOrigin::Streamed,
             true => OutboxOrigin::Replaced,
@@ -223,6 +247,7 @@ impl KnownTables {
         self.names == other.names
             && self.ids == other.ids
             && self.awaited == other.awaited
+            && self.whole == other.whole
             && self.selection == other.selection
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use super::{Exclusion, Gaps, Stored};
 use crate::model::{IgnoreReason, Lsn, Operations, RelationId, TableKind, TableName};
 use crate::relay::gaps::ledger::{BackfillState, Gap, KnownTables};
-use crate::source::postgres::{OutboxFacts, SourceOptions, StreamFacts};
+use crate::source::postgres::{CapturedTable, OutboxFacts, SourceOptions, StreamFacts};
 
 impl Gaps {
     /// Records the result of an inspection: which tables are outboxes, and which bypass the stream.
@@ -19,7 +19,8 @@ impl Gaps {
         *self.0.retains_wal.lock() = Some(has_slot);
         let stored = &stored.gaps;
         let is_pending = |gap: &Gap| gap.has_backfill(BackfillState::Pending);
-        if stored.open.iter().any(is_pending) || excluded.iter().any(|it| it.is_publishable) {
+        let has_pending = stored.open.iter().any(is_pending);
+        if has_pending || excluded.iter().any(|it| it.is_publishable) {
             self.0.needs_backfill.store(true, Ordering::Relaxed);
         }
         let mut tracker = self.tracker();
@@ -48,15 +49,56 @@ impl Gaps {
         let unfinished = unready.chain(publishable.map(|it| &it.table));
         tracker.outboxes.unfinished = unfinished.cloned().collect();
 
+        let is_restricted = |it: &&OutboxFacts| publication.is_some_and(|all| all.restricts(it));
+        let restricted = stream.tables.iter().filter(is_restricted);
+        tracker.outboxes.restricted = restricted.map(|it| it.table.name.clone()).collect();
+
+        // The rows of a recreated outbox follow its predecessor's events (rule R3).
+        let is_replacement = |table: &&CapturedTable| {
+            let mut known = stored.known_tables().into_iter();
+            known.any(|known| known.origin(table.id, &table.name).is_recreated())
+                && excluded
+                    .iter()
+                    .any(|it| it.is_publishable && it.table == table.name)
+        };
+        let tables = stream.tables.iter().map(|outbox| &outbox.table);
+        let replacements = tables.filter(is_replacement).map(|table| table.id);
+        let log_end = stream.slot.as_ref().and_then(|slot| slot.server_lsn);
+        let outboxes = &mut tracker.outboxes;
+        let replaced_at = outboxes.set_replacements(replacements, log_end.unwrap_or_default());
+        outboxes.backfill_after = if has_pending { Lsn::ZERO } else { replaced_at };
+
         let known = [tracker.known_tables(), stored.known_tables()];
         excluded.extend(find_removed_tables(stream, self.source(), known));
         tracker.outboxes.set_excluded(excluded);
     }
 
-    /// Returns whether an inspection since the last call has found work for a backfill.
-    pub(in crate::relay) fn take_backfill_request(&self) -> bool {
+    /// Returns whether an inspection since the last call has found work for a backfill, which is due
+    /// for a stream that has delivered everything before this position.
+    pub(in crate::relay) fn take_backfill_request(&self, delivered: impl FnOnce() -> Lsn) -> bool {
         let request = &self.0.needs_backfill;
-        request.load(Ordering::Relaxed) && request.swap(false, Ordering::Relaxed)
+        request.load(Ordering::Relaxed)
+            && self.tracker().outboxes.backfill_after <= delivered()
+            && request.swap(false, Ordering::Relaxed)
+    }
+
+    /// Returns whether such a stream has delivered the events of a recreated outbox's predecessor.
+    pub(in crate::relay) fn is_predecessor_delivered(
+        &self,
+        table: RelationId,
+        delivered: Lsn,
+    ) -> bool {
+        let tracker = self.tracker();
+        tracker.outboxes.is_predecessor_delivered(table, delivered)
+    }
+
+    /// Records that this process has published these tables.
+    pub(in crate::relay) fn on_published(&self, tables: impl IntoIterator<Item = RelationId>) {
+        self.tracker().outboxes.published.extend(tables);
+    }
+
+    pub(in crate::relay) fn has_published(&self, table: RelationId) -> bool {
+        self.tracker().outboxes.published.contains(&table)
     }
 
     /// Returns whether, at the last check, rows had to be sent before the stream is read.

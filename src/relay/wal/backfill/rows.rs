@@ -18,7 +18,7 @@ use crate::source::table::Table;
 /// The result of sending a gap's rows.
 pub(super) struct BackfillOutcome {
     pub(super) rows: u64,
-    /// Whether every table was sent, and no event was rejected.
+    /// Whether no table and no possible copy was left out, and no event was rejected.
     pub(super) is_complete: bool,
 }
 
@@ -47,8 +47,8 @@ impl Backfiller<'_> {
         extent: VisibleRows,
         health: &mut DeliveryHealth<'_>,
     ) -> Result<BackfillOutcome, Failure> {
-        let mut tables = self.select_rows(gap, stream, known, &*reader).await?;
-        let mut is_complete = tables.len() == gap.tables.len();
+        let (mut tables, has_copies) = self.select_rows(gap, stream, known, &*reader).await?;
+        let mut is_complete = tables.len() == gap.tables.len() && !has_copies;
 
         if extent == VisibleRows::All {
             match Box::pin(self.send_tables(&tables, stream, &*reader, health, None)).await {
@@ -141,14 +141,15 @@ impl Backfiller<'_> {
     }
 
     /// Returns the rows to send. Those that a restore has loaded are left out, and with
-    /// `snapshot.mode=no_data` also those from before a table became an outbox.
+    /// `snapshot.mode=no_data` also those from before a table became an outbox. So are possible copies,
+    /// which have to be audited: the flag says whether there are any.
     async fn select_rows(
         &self,
         gap: &Gap,
         stream: &StreamFacts,
         known: &KnownTables,
         reader: &dyn SlotReader,
-    ) -> Result<Vec<(Table, RowSelection)>, Failure> {
+    ) -> Result<(Vec<(Table, RowSelection)>, bool), Failure> {
         let (source, router) = (&self.config.source, &self.config.router);
         let outboxes = stream.tables.iter().filter(|it| gap.covers(&it.table.name));
         let ids = Vec::from_iter(outboxes.clone().map(|outbox| outbox.table.id));
@@ -157,7 +158,7 @@ impl Backfiller<'_> {
             .since
             .xid
             .filter(|_| source.snapshot == SnapshotMode::NoData);
-        let mut tables = Vec::new();
+        let (mut tables, mut has_copies) = (Vec::new(), false);
         for outbox in outboxes {
             let (table, name) = (outbox.to_table(), &outbox.table.name);
             let mut selection = RowSelection {
@@ -181,24 +182,32 @@ impl Backfiller<'_> {
                 }
             }
             if gap.recreated.contains(&name.to_string()) {
-                match reader.session().restored_rows(&table).await? {
-                    Some(restored) => {
-                        let rows = format!(
-                            "{} rows that were restored into {name}, which has been streamed before",
-                            restored.count
-                        );
-                        self.report_history(&table, restored.count, &rows);
-                        selection.conditions.push(restored.others);
-                    }
-                    None if known.contains(name) => {
+                let restored = reader.session().restored_rows(&table).await?;
+                let is_restored = restored.is_some();
+                if let Some(restored) = restored {
+                    let rows = format!(
+                        "{} rows that were restored into {name}, which has been streamed before",
+                        restored.count
+                    );
+                    self.report_history(&table, restored.count, &rows);
+                    selection.conditions.push(restored.others);
+                }
+
+                // No check has seen the name unused, so the two tables may have existed side by side.
+                if known.contains(name) {
+                    let total = reader.count(&table, &selection).await?;
+                    let originals = reader.session().original_rows(&table, is_restored);
+                    selection.conditions.push(originals.await?);
+                    let copies = total.saturating_sub(reader.count(&table, &selection).await?);
+                    if copies > 0 {
+                        has_copies = true;
                         tracing::warn!(
-                            "{name} has replaced a streamed table, and may contain copies of its rows. They are \
-                             not sent, but audited in gap {}.",
+                            "{name} has replaced a streamed table, and {} may have been copied from it. Such rows \
+                             are not sent, but audited in gap {}.",
+                            quantity(copies, "row", "rows"),
                             gap.id
                         );
-                        continue;
                     }
-                    None => {}
                 }
             }
             let order = RowOrder::for_rows(
@@ -211,6 +220,6 @@ impl Backfiller<'_> {
             selection.order_by = order.await?.order_by;
             tables.push((table, selection));
         }
-        Ok(tables)
+        Ok((tables, has_copies))
     }
 }

@@ -69,6 +69,9 @@ pub(super) fn findings(
                 check_membership(outbox, stream, config),
             ),
         }
+        if new_outboxes.may_have_lost_filter(outbox) {
+            findings.add(ErrorScope::Connector, [lost_filter_finding(outbox)]);
+        }
         findings.add(ErrorScope::BlockedOutbox, check_published(outbox));
     }
     // The slot's marker says that the publication predates it.
@@ -126,9 +129,9 @@ fn missing_publication_finding(stream: &StreamFacts, config: &PostgresSettings) 
 fn new_table_finding(outbox: &OutboxFacts, source: &SourceOptions) -> Finding {
     let history = match source.snapshot {
         SnapshotMode::NoData => {
-            "it had before it became an outbox (snapshot.mode=no_data) or that were restored from an earlier outbox"
+            "it had before it became an outbox (snapshot.mode=no_data) or that were restored or copied from an earlier outbox"
         }
-        _ => "were restored from an earlier outbox",
+        _ => "were restored or copied from an earlier outbox",
     };
     Finding::warning(
         format!(
@@ -139,6 +142,17 @@ fn new_table_finding(outbox: &OutboxFacts, source: &SourceOptions) -> Finding {
         advice(
             "if the application deletes its events, publish each outbox in the transaction that creates it",
         ),
+    )
+}
+
+fn lost_filter_finding(outbox: &OutboxFacts) -> Finding {
+    Finding::warning(
+        format!(
+            "Table {} has replaced an outbox that may have been published with a row filter or a column list, so \
+             `run` does not add it to the publication.",
+            outbox.table.name
+        ),
+        advice("add the table yourself, with the row filter and the column list that it needs"),
     )
 }
 

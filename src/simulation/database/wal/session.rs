@@ -25,7 +25,7 @@ use crate::source::postgres::{
     Server, SlotFacts, SlotOwner, SlotReader, SlotSession, SourceError, SourceOptions, Standbys,
     StateComments, StreamFacts, TableHistories, TupleVersion, VersionVisitor, WaitReporter,
 };
-use crate::source::table::Table;
+use crate::source::table::{RowCondition, Table};
 
 /// The interval at which a statement checks whether a lock is free.
 const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -544,6 +544,10 @@ impl SlotSession for CatalogSession {
 
     async fn restored_rows(&self, _: &Table) -> Result<Option<RestoredRows>> {
         Ok(None)
+    }
+
+    async fn original_rows(&self, _: &Table, _: bool) -> Result<RowCondition> {
+        Ok(RowCondition::SinceTransaction(Xid(0)))
     }
 
     async fn table_sizes(&self, tables: &[OutboxFacts]) -> Result<Vec<i64>> {

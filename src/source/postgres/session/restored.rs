@@ -1,4 +1,5 @@
-//! Tells the rows that a restore has loaded into a table from those that the application wrote.
+//! Tells the rows that a restore or a migration has loaded into a table from those that the
+//! application wrote.
 //!
 //! A restore creates a table, loads it in one transaction, and only then adds its primary key. An
 //! application can write in between, so the load is the largest transaction before the key.
@@ -14,6 +15,14 @@ const KEY_QUERY: &str = "
 SELECT d.xmin::text, d.cmin::text FROM pg_catalog.pg_constraint c
 JOIN pg_catalog.pg_depend d ON d.classid = 'pg_catalog.pg_constraint'::regclass AND d.objid = c.oid
 WHERE c.conrelid = $1 AND c.contype = 'p' LIMIT 1";
+
+/// Selects the transactions that gave a table its name and its key. A rename rewrites the row type.
+const COMPLETION_QUERY: &str = "
+SELECT t.xmin::text,
+       (SELECT d.xmin::text FROM pg_catalog.pg_constraint k
+        JOIN pg_catalog.pg_depend d ON d.classid = 'pg_catalog.pg_constraint'::regclass AND d.objid = k.oid
+        WHERE k.conrelid = c.oid AND k.contype = 'p' LIMIT 1)
+FROM pg_catalog.pg_class c JOIN pg_catalog.pg_type t ON t.oid = c.reltype WHERE c.oid = $1";
 
 /// The rows that a restore has loaded.
 pub(crate) struct RestoredRows {
@@ -59,5 +68,34 @@ impl Database {
             count: counts.sum(),
             others: RowCondition::Delivered(DeliveredRows(others)),
         }))
+    }
+
+    /// Returns the condition for the rows that are not taken for copies from the table's predecessor.
+    ///
+    /// They are newer than the table's name. Unless a restore's load has been found, they are also newer
+    /// than its key, and no statement has written more than one of them.
+    pub(crate) async fn original_rows(
+        &self,
+        table: &Table,
+        is_restored: bool,
+    ) -> Result<RowCondition, SourceError> {
+        let id = table.relation.id.0;
+        let row = self.query_one(OPERATION, COMPLETION_QUERY, &[&id]).await?;
+        let follows = |xid: &str| {
+            let age = age_sql(&format!("'{xid}'::pg_catalog.xid"));
+            format!("{} < {age}", age_sql("xmin"))
+        };
+
+        let mut conditions = vec![follows(row.get(0))];
+        if !is_restored {
+            conditions.extend(row.get::<_, Option<&str>>(1).map(follows));
+            conditions.push(format!(
+                "(xmin::text, cmin::text) NOT IN (
+                     SELECT xmin::text, cmin::text FROM {} GROUP BY 1, 2 HAVING count(*) > 1)",
+                table.sql_target()
+            ));
+        }
+        let condition = format!("({})", conditions.join(" AND "));
+        Ok(RowCondition::Delivered(DeliveredRows(condition)))
     }
 }

@@ -85,17 +85,6 @@ async fn renamed_table_fails_connector_until_renamed_back() {
     .await;
 }
 
-/// The table is rotated to expire old events, but the publication still refers to the old table.
-#[tokio::test(flavor = "multi_thread")]
-async fn replaced_table_fails_connector_until_published() {
-    assert_fails_and_recovers(
-        "ALTER TABLE outbox RENAME TO outbox_old; CREATE TABLE outbox (LIKE outbox_old INCLUDING ALL)",
-        &["Publication $N does not include table public.outbox"],
-        "ALTER PUBLICATION $N SET TABLE outbox",
-    )
-    .await;
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_column_fails_connector_until_restored() {
     assert_fails_and_recovers(

@@ -9,7 +9,7 @@ use crate::support::eventually;
 use crate::support::missing_events::{
     reports_gap, run_as_printed, wait_for_open_gap, wait_until_gaps_close,
 };
-use crate::support::services::{postgres_version, skip_before_postgres};
+use crate::support::services::skip_before_postgres;
 
 fn numbers(last: usize) -> Vec<usize> {
     (1..=last).collect()
@@ -224,12 +224,8 @@ async fn restored_tenant_sends_only_the_events_that_are_not_in_its_dump() {
         last += 4;
         tenants.run(&[insert(1, last, last)]).await;
         assert_eq!(tenants.delivered(1).await, numbers(last));
-        if postgres_version() < 15 {
-            // Its statistics prove nothing, which leaves an unverified period.
-            assert!(comment::wait_until_none_is_open(database).await.is_object());
-            return;
-        }
-        assert!(comment::wait_until_none_is_open(database).await.is_null());
+        let period = comment::wait_until_none_is_open(database).await;
+        assert_eq!(period["is_routine"], true, "{period}");
     }
     assert!(!reports_gap(&outboxd.log()), "{}", outboxd.log());
 }

@@ -149,6 +149,7 @@ impl GapAudit {
         };
         // Any other reason says more. Without one, a new outbox is no cause for a page.
         let blind_spot = find_blind_spot(&database).await?;
+        let blind_spot = blind_spot.or_else(|| find_unseen_predecessor(&gap));
         let is_doubt_unfounded =
             doubt.is_none() && blind_spot.is_some() && gap.has_backfill(BackfillState::Sent);
         let doubt = doubt.or(blind_spot);
@@ -308,6 +309,13 @@ impl GapAudit {
             doubt: self.doubt.clone(),
         }))
     }
+}
+
+/// Returns the doubt that remains about a recreated outbox whose own rows have all been sent.
+fn find_unseen_predecessor(gap: &Gap) -> Option<String> {
+    let reason = "an outbox was recreated, and a table that had its name in between would have left no trace";
+    let is_recreated = !gap.recreated.is_empty() && gap.has_backfill(BackfillState::Sent);
+    is_recreated.then(|| reason.to_owned())
 }
 
 fn ids<'o>(outboxes: impl IntoIterator<Item = &'o OutboxFacts>) -> Vec<RelationId> {

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::Tracker;
-use crate::model::{RelationId, TableName, list_names};
+use crate::model::{Lsn, RelationId, TableName, list_names};
 use crate::relay::gaps::ledger::{Gap, GapBoundary, KnownTables, OutboxOrigin};
 use crate::source::postgres::{Observation, ObservedPublication};
 
@@ -34,6 +34,14 @@ pub(in crate::relay::gaps::wal) struct TrackedOutboxes {
     failures: HashMap<TableName, u32>,
     /// The excluded tables that outboxd may be able to publish once a restore has finished with them.
     pub(in crate::relay::gaps::wal) unfinished: HashSet<TableName>,
+    /// The outboxes that are published with a row filter or a column list.
+    pub(in crate::relay::gaps::wal) restricted: HashSet<TableName>,
+    /// The tables that this process has published. If one is unpublished, somebody has removed it.
+    pub(in crate::relay::gaps::wal) published: HashSet<RelationId>,
+    /// For each recreated outbox that is to be published, the end of the WAL when it was first seen.
+    replaced_at: HashMap<RelationId, Lsn>,
+    /// The position that the stream must pass before the requested backfill.
+    pub(in crate::relay::gaps::wal) backfill_after: Lsn,
     /// The server's time at the first of the consecutive checks that found a restore in progress.
     restoring_since: Option<i64>,
     /// The publication's entries at the last check.
@@ -46,6 +54,28 @@ impl TrackedOutboxes {
         let tables: HashSet<&TableName> = excluded.iter().map(|it| &it.table).collect();
         self.failures.retain(|table, _| tables.contains(table));
         self.excluded = excluded;
+    }
+
+    /// Records the recreated outboxes that are to be published, and returns the position before which
+    /// their predecessors' events are.
+    pub(in crate::relay::gaps::wal) fn set_replacements(
+        &mut self,
+        tables: impl Iterator<Item = RelationId>,
+        log_end: Lsn,
+    ) -> Lsn {
+        let seen_at = |id| (id, self.replaced_at.get(&id).copied().unwrap_or(log_end));
+        self.replaced_at = tables.map(seen_at).collect();
+        self.replaced_at.values().copied().max().unwrap_or_default()
+    }
+
+    /// Returns whether a stream at this position has delivered the events of an outbox's predecessor.
+    pub(in crate::relay::gaps::wal) fn is_predecessor_delivered(
+        &self,
+        table: RelationId,
+        delivered: Lsn,
+    ) -> bool {
+        let position = self.replaced_at.get(&table);
+        position.is_some_and(|position| *position <= delivered)
     }
 
     /// Records a failed attempt to publish a table, and returns whether it was the first.
@@ -342,7 +372,15 @@ impl Tracker {
     /// Adds the streamed outboxes to the known ones. Without an earlier list, an excluded outbox may
     /// have been streamed too.
     pub(super) fn update_known_tables(&mut self) {
-        let new = self.unstreamed();
+        let ids: HashSet<RelationId> = self.tables.iter().map(|(id, _)| *id).collect();
+        self.outboxes.published.retain(|id| ids.contains(id));
+
+        let mut new = self.unstreamed();
+        for (id, name) in &self.tables {
+            if self.outboxes.published.contains(id) {
+                new.remove(name);
+            }
+        }
         let excluded = self.outboxes.excluded.iter().map(|it| &it.table);
         let waiting: HashSet<&TableName> = excluded.filter(|it| new.contains_key(*it)).collect();
         let known = self.outboxes.known.as_ref();
@@ -353,6 +391,17 @@ impl Tracker {
         let mut next = known.cloned().unwrap_or_default();
         let is_streamed = |name: &TableName| !waiting.contains(name);
         next.update(&self.tables, is_streamed, self.settings.selection, since);
+
+        // A table that is yet to be published says nothing about its predecessor's entry.
+        let publishable: HashSet<&TableName> = self.outboxes.publishable().collect();
+        let excluded = self.outboxes.excluded.iter();
+        let excluded: HashSet<&TableName> = excluded.map(|it| &it.table).collect();
+        for (_, name) in &self.tables {
+            if is_streamed(name) && !publishable.contains(name) {
+                let is_whole = !excluded.contains(name) && !self.outboxes.restricted.contains(name);
+                next.set_whole(name, is_whole);
+            }
+        }
         self.outboxes.known = Some(next);
     }
 }

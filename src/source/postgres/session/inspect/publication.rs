@@ -85,6 +85,12 @@ impl PublicationFacts {
         }
     }
 
+    /// Returns whether an outbox is published with a row filter or a column list.
+    pub(crate) fn restricts(&self, outbox: &OutboxFacts) -> bool {
+        let mut entries = self.published_as(outbox).into_iter().flatten();
+        entries.any(|entry| entry.row_filter.is_some() || entry.has_column_list)
+    }
+
     /// Returns the condition equivalent to an outbox's row filters, or `None` if there are none.
     /// Code that reads the table instead of the stream must apply it.
     pub(crate) fn row_filter(&self, outbox: &OutboxFacts) -> Option<RowCondition> {
