@@ -246,8 +246,10 @@ enum Command {
     /// over HTTP, or one holds the slot, lock or lease. Waiting events, an unknown backlog and open
     /// gaps need --discard-pending. If it is interrupted, run it again.
     ///
-    /// Exit codes: 0 listed, or removed; 1 the source cannot be read, or only a part was removed; 2
-    /// invalid configuration; 3 refused, and nothing was removed.
+    /// A slot that may be another reader's stays, together with the connector's state.
+    ///
+    /// Exit codes: 0 listed, or removed; 1 the source cannot be read, a slot or an unreadable position
+    /// stays, or only a part was removed; 2 invalid configuration; 3 refused, and nothing was removed.
     Teardown(teardown::TeardownArgs),
     /// Show delivery status: pending events, lag and the active reader.
     ///

@@ -85,6 +85,8 @@ pub(crate) use poll::{
 pub(crate) use replay::StoredEvents;
 pub use replay::{Replay, Selection};
 pub(crate) use state::removal::TopicSearch;
+#[cfg(test)]
+pub(crate) use state::removal::UnreadTopic;
 pub use stop::Stop;
 pub use supervisor::ProcessMode;
 pub(crate) use supervisor::RunContext;

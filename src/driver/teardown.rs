@@ -69,9 +69,19 @@ impl Removal {
 }
 
 struct KeptObject {
-    /// The object, and the reason for which it stays.
-    text: String,
+    what: String,
+    reason: String,
     command: Option<String>,
+}
+
+impl KeptObject {
+    fn new(what: impl Display, reason: &str, command: Option<String>) -> Self {
+        Self {
+            what: what.to_string(),
+            reason: reason.to_owned(),
+            command,
+        }
+    }
 }
 
 /// What a connector has left in its database and its broker.
@@ -79,6 +89,8 @@ struct KeptObject {
 pub(crate) struct Inventory {
     /// In an order in which an interruption can hide no loss from a later start.
     removals: Vec<Removal>,
+    /// What a finished teardown would have removed, such as a slot. The command fails if there is any.
+    leftovers: Vec<KeptObject>,
     kept: Vec<KeptObject>,
     /// The signs that the connector is still in use. No flag overrides them.
     uses: Vec<String>,
@@ -99,8 +111,12 @@ impl Inventory {
 
     /// Lists an object that stays, and the SQL or command that would remove it.
     pub(super) fn keep(&mut self, what: impl Display, reason: &str, command: Option<String>) {
-        let text = format!("{what}: {reason}");
-        self.kept.push(KeptObject { text, command });
+        self.kept.push(KeptObject::new(what, reason, command));
+    }
+
+    /// Like [`Self::keep`], for an object with which the teardown is unfinished.
+    pub(super) fn leave(&mut self, what: impl Display, reason: &str, command: Option<String>) {
+        self.leftovers.push(KeptObject::new(what, reason, command));
     }
 
     /// Lists what no teardown removes.
@@ -148,8 +164,6 @@ impl Inventory {
         for offset in search.offsets {
             let owner = if offset.is_debeziums {
                 "Debezium has stored it, and can resume from it"
-            } else if offset.trace_of_slot.is_some() {
-                "it stays as long as the slot; run this again once that is dropped"
             } else {
                 "a connector with the same name and other settings has stored it"
             };
@@ -161,14 +175,20 @@ impl Inventory {
             let reason = unread.reason;
             if unread.is_store {
                 self.add_loss(format!("the state in topic {topic} cannot be read"));
+                self.leave(
+                    format!("the connector's state and position in topic {topic}"),
+                    &format!("the topic cannot be read ({reason}); run this again once it can"),
+                    None,
+                );
+            } else {
+                self.keep(
+                    format!("any records of the connector in topic {topic}"),
+                    &format!(
+                        "it cannot be read ({reason}); if it has some, run this again once it can"
+                    ),
+                    None,
+                );
             }
-            self.keep(
-                format!("any records of the connector in topic {topic}"),
-                &format!(
-                    "it cannot be read ({reason}); if it has some, run this again once it can"
-                ),
-                None,
-            );
         }
     }
 
@@ -206,7 +226,7 @@ impl Inventory {
     /// Lists everything and, if that is requested and permitted, removes what is the connector's.
     ///
     /// # Errors
-    /// Fails if the removal is refused, or at its first step that fails.
+    /// Fails if the removal is refused, at its first step that fails, or at its end if something is left over.
     pub(crate) async fn carry_out(
         mut self,
         request: &TeardownRequest,
@@ -222,7 +242,8 @@ impl Inventory {
             return Err(CommandError::Preflight(message));
         }
 
-        if self.removals.is_empty() {
+        write_objects("not removed", &self.leftovers, output);
+        if self.removals.is_empty() && self.leftovers.is_empty() {
             output.line(&"Nothing to remove.");
         }
         let mut has_removed = false;
@@ -240,18 +261,22 @@ impl Inventory {
         for loss in &self.losses {
             output.line(&format_args!("given up: {loss}"));
         }
-        self.write_kept("kept", output);
-        Ok(())
+        write_objects("kept", &self.kept, output);
+        self.describe_leftovers()
+            .map_or(Ok(()), |message| Err(CommandError::Failed(message)))
     }
 
     fn write_plan(&self, refusals: &str, output: &dyn Output) {
+        write_objects("would not remove", &self.leftovers, output);
         for removal in &self.removals {
             output.line(&format_args!("would remove: {}", removal.what));
         }
-        self.write_kept("would keep", output);
+        write_objects("would keep", &self.kept, output);
 
         if !refusals.is_empty() {
             output.line(&format_args!("\n--apply would be refused: {refusals}"));
+        } else if let Some(message) = self.describe_leftovers() {
+            output.line(&format_args!("\n--apply would fail: {message}"));
         } else if self.has_removals() {
             output.line(&"\nNothing was changed. To remove, run this again with --apply.");
         } else {
@@ -259,12 +284,22 @@ impl Inventory {
         }
     }
 
-    fn write_kept(&self, label: &str, output: &dyn Output) {
-        for kept in &self.kept {
-            output.line(&format_args!("{label}: {}", kept.text));
-            if let Some(command) = &kept.command {
-                output.line(&format_args!("    {command}"));
-            }
+    fn describe_leftovers(&self) -> Option<String> {
+        let names = Vec::from_iter(self.leftovers.iter().map(|object| object.what.as_str()));
+        (!names.is_empty()).then(|| {
+            format!(
+                "the teardown leaves {}; the first lines of the output say what to do",
+                names.join(", and ")
+            )
+        })
+    }
+}
+
+fn write_objects(label: &str, objects: &[KeptObject], output: &dyn Output) {
+    for object in objects {
+        output.line(&format_args!("{label}: {}: {}", object.what, object.reason));
+        for line in object.command.iter().flat_map(|command| command.lines()) {
+            output.line(&format_args!("    {line}"));
         }
     }
 }
@@ -293,12 +328,18 @@ mod tests {
     use std::cell::RefCell;
     use std::rc::Rc;
 
+    use parking_lot::Mutex;
+
     use super::*;
+    use crate::relay::UnreadTopic;
 
-    struct Silence;
+    #[derive(Default)]
+    struct Lines(Mutex<Vec<String>>);
 
-    impl Output for Silence {
-        fn line(&self, _: &dyn Display) {}
+    impl Output for Lines {
+        fn line(&self, text: &dyn Display) {
+            self.0.lock().push(text.to_string());
+        }
 
         fn notice(&self, _: &dyn Display) {}
     }
@@ -350,7 +391,7 @@ mod tests {
                 let (mut inventory, removed) = inventory_of(&["slot", "state"]);
                 prepare(&mut inventory);
                 let request = request(true, discards);
-                let outcome = inventory.carry_out(&request, &Silence).await;
+                let outcome = inventory.carry_out(&request, &Lines::default()).await;
                 assert_eq!(outcome.is_ok(), is_permitted, "{outcome:?}");
                 assert_eq!(removed.borrow().len(), if is_permitted { 2 } else { 0 });
             }
@@ -361,15 +402,60 @@ mod tests {
     async fn listing_removes_nothing() {
         let (inventory, removed) = inventory_of(&["slot"]);
         let request = request(false, true);
-        inventory.carry_out(&request, &Silence).await.unwrap();
+        inventory
+            .carry_out(&request, &Lines::default())
+            .await
+            .unwrap();
         assert!(removed.borrow().is_empty());
+    }
+
+    #[tokio::test]
+    async fn leftover_comes_first_and_fails_the_removal() {
+        for names in [&[][..], &["holding slot"]] {
+            for should_apply in [false, true] {
+                let (mut inventory, removed) = inventory_of(names);
+                inventory.keep_outbox();
+                inventory.leave("slot", "in doubt", None);
+                let output = Lines::default();
+                let request = request(should_apply, true);
+                let outcome = inventory.carry_out(&request, &output).await;
+
+                let has_failed = matches!(outcome, Err(CommandError::Failed(_)));
+                assert_eq!(has_failed, should_apply, "{outcome:?}");
+                assert_eq!(*removed.borrow(), if should_apply { names } else { &[] });
+                let lines = output.0.into_inner();
+                assert!(lines[0].ends_with("slot: in doubt"), "{lines:?}");
+                assert!(!lines.concat().contains("Nothing to remove"), "{lines:?}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn position_in_an_unreadable_store_is_a_leftover() {
+        for is_store in [false, true] {
+            let mut search = TopicSearch::default();
+            search.unread.push(UnreadTopic {
+                topic: "offsets".to_owned(),
+                reason: "denied".to_owned(),
+                is_store,
+            });
+            let mut inventory = Inventory::default();
+            inventory.add_topics(search);
+
+            let request = request(true, true);
+            let outcome = inventory.carry_out(&request, &Lines::default()).await;
+            assert_eq!(outcome.is_err(), is_store, "{outcome:?}");
+        }
     }
 
     #[tokio::test]
     async fn failure_stops_the_later_steps_and_gives_their_sql() {
         let (inventory, removed) = inventory_of(&["slot", "stuck", "state"]);
         let request = request(true, false);
-        let error = inventory.carry_out(&request, &Silence).await.unwrap_err();
+        let error = inventory
+            .carry_out(&request, &Lines::default())
+            .await
+            .unwrap_err();
 
         assert_eq!(*removed.borrow(), ["slot"]);
         assert!(matches!(error, CommandError::Failed(_)));

@@ -23,5 +23,5 @@ mod report;
 mod setup;
 pub(crate) mod skip;
 mod status;
-mod teardown;
+pub mod teardown;
 mod terminal;

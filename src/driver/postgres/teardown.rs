@@ -93,11 +93,12 @@ pub(in crate::driver) async fn keep_role(
         return Ok(());
     }
 
+    // An administrator who is no superuser may drop only what its own roles own.
     let role = escape_identifier(role);
     inventory.keep(
         what,
         "the application or another connector may log in with it, or read a publication that it owns. If none does:",
-        Some(format!("DROP OWNED BY {role}; DROP ROLE {role};")),
+        Some(format!("GRANT {role} TO CURRENT_USER; DROP OWNED BY {role}; DROP ROLE {role};")),
     );
     Ok(())
 }

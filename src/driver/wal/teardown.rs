@@ -1,23 +1,26 @@
 //! The inventory of a connector that reads the WAL.
 //!
 //! The slot goes first. The server refuses that if an instance has just started, and until the state is
-//! gone too, a start reports the slot as lost. The state is also the proof of whose the slot is.
+//! gone too, a start reports the slot as lost. The state is also the proof of whose the slot is, so it
+//! stays as long as the slot does.
 
+mod decision;
 mod publications;
 mod slots;
 
 use std::rc::Rc;
 
+use self::decision::{Decision, Offset, Record, SlotEvidence, decide};
 use self::publications::{Publications, is_another};
-use self::slots::{add_slot, doubt_about_slot, drop_slot_sql, find_slots, is_claimed};
-use crate::config::PostgresSettings;
+use self::slots::{add_slot, find_slots, is_claimed};
+use crate::config::{OffsetStore, PostgresSettings};
 use crate::driver::command::CommandError;
 use crate::driver::postgres::teardown::{Sessions, keep_role};
 use crate::driver::teardown::{Inventory, TeardownRequest};
 use crate::model::SlotName;
 use crate::relay::wal::Survey;
 use crate::relay::{
-    ExpectedGap, Failure, GapForecast, GapList, WalState, WalStore, find_slot_owner,
+    ExpectedGap, Failure, GapForecast, GapList, TopicSearch, WalState, WalStore, find_slot_owner,
 };
 use crate::source::postgres::{Pending, SlotFacts, SourceError};
 
@@ -72,44 +75,45 @@ impl WalSurvey<'_> {
         }
 
         // A first start would take the state of a former slot for a loss.
+        let mut continued = state.continued_slots();
+        continued.retain(|former| publications.find_other_owner(former).is_none());
         let mut retired = vec![name.clone()];
-        for former in state.continued_slots() {
-            let is_reused = publications.find_other_owner(&former).is_some();
-            if !is_reused && find_slots(database, &former).await?.is_empty() {
-                retired.push(former);
+        for former in &continued {
+            if find_slots(database, former).await?.is_empty() {
+                retired.push(former.clone());
             }
         }
-        let mut topics = Box::pin(self.store.find_records(database, &retired)).await?;
-        let has_debezium = topics.offsets.iter().any(|offset| offset.is_debeziums);
 
-        // The state is the proof of whose the slot is, so it must stay until that can be decided.
-        let is_unread = owner.is_none() && !state.is_known()
-            || self.store.has_named_topic() && !topics.unread.is_empty();
+        let mut topics = Box::pin(self.store.find_records(database, &state, &retired)).await?;
+        let record = Box::pin(self.read_record(&state, owner.is_some(), &topics)).await?;
+        let offset = self.classify_offset(&topics);
         let slots = find_slots(database, name).await?;
-        if is_unread && slots.iter().any(|(slot, _)| slot == name) {
-            self.inventory.add_use(format!(
-                "it is unknown whose replication slot {name} is, because the offsets topic cannot be read; \
-                 run this again once it can. If nothing reads the slot, drop it with:\n    {}",
-                drop_slot_sql(name)
-            ));
-        }
         let mut keeps_slot = false;
         for (slot, facts) in &slots {
-            let doubt =
-                doubt_about_slot(owner.is_some(), state.has_later_reader(facts), has_debezium);
-            // The names of the other slots have a hash that only outboxd computes.
-            let doubt = doubt.filter(|_| slot == name);
-            keeps_slot |= doubt.is_some();
-            add_slot(&sessions, slot, facts, doubt, &mut self.inventory);
+            let decision = decide(SlotEvidence {
+                is_active: facts.active,
+                has_own_name: slot != name,
+                confirmed: facts.confirmed_flush_lsn,
+                record,
+                offset,
+            });
+            keeps_slot |= decision != Decision::Remove;
+            add_slot(&sessions, slot, facts, decision, &mut self.inventory);
         }
-        if !keeps_slot {
-            topics.release_traces_of_slot();
-        }
-        self.inventory.add_topics(topics);
+        Box::pin(self.add_former_slots(&publications, continued, &retired)).await?;
 
+        if keeps_slot {
+            let what = "the connector's state and offsets, the publication and the role";
+            self.inventory
+                .keep(what, "they stay as long as the slot", None);
+            self.add_held_position(&slots);
+            return Ok(());
+        }
+
+        topics.release_traces_of_slot();
+        self.inventory.add_topics(topics);
         publications.add_to(&retired, &mut self.inventory);
         publications.add_unread_comments(&retired, &mut self.inventory);
-        publications.keep_former_slots(&retired, &mut self.inventory);
         keep_role(
             database,
             &config.source.user,
@@ -118,11 +122,87 @@ impl WalSurvey<'_> {
         )
         .await?;
 
-        if self.inventory.has_removals() && slots.iter().all(|(_, facts)| !facts.active) {
+        if self.inventory.has_removals() {
             let has_waited = publications.contains(&name.wait_marker());
             Box::pin(self.add_losses(&state, &slots, has_waited)).await;
         }
         Ok(())
+    }
+
+    async fn read_record(
+        &self,
+        state: &WalState,
+        has_owner: bool,
+        topics: &TopicSearch,
+    ) -> Result<Record, SourceError> {
+        // A named topic counts even beside a comment, because a read of the state merges it in.
+        if !state.is_known() || self.store.has_named_topic() && !topics.unread.is_empty() {
+            return Ok(Record::Unreadable);
+        }
+
+        let last = self.store.final_position(&self.sessions.first, state);
+        Ok(match (has_owner, last.await?) {
+            (false, _) if state.is_writable() => Record::Missing,
+            (false, _) => Record::NoStore,
+            (true, Some(position)) => Record::StoppedAt(position),
+            (true, None) if state.has_position() => Record::Killed,
+            (true, None) => Record::NeverRead,
+        })
+    }
+
+    fn classify_offset(&self, topics: &TopicSearch) -> Offset {
+        let config = self.config;
+        let is_in_reach = matches!(config.offsets, OffsetStore::Topic(_))
+            && (self.store.has_named_topic() || !config.names_offsets_topic)
+            && config.at_other_worker_brokers().is_none();
+
+        if topics.offsets.iter().any(|it| it.is_debeziums_latest) {
+            Offset::Debeziums
+        } else if !is_in_reach {
+            Offset::OutOfReach
+        } else if topics.is_complete || self.store.has_named_topic() && topics.unread.is_empty() {
+            Offset::NoneOrOwn
+        } else {
+            Offset::Unread
+        }
+    }
+
+    /// Lists the slots from before a change of `slot.name`, each of which needs a teardown of its own.
+    async fn add_former_slots(
+        &mut self,
+        publications: &Publications<'_>,
+        continued: Vec<SlotName>,
+        retired: &[SlotName],
+    ) -> Result<(), SourceError> {
+        let mut former = publications.find_namesakes();
+        former.extend(continued.into_iter().map(|slot| (slot, true)));
+        former.retain(|slot, _| !retired.contains(slot));
+
+        for (name, is_own) in former {
+            let slots = find_slots(&self.sessions.first, &name).await?;
+            let is_idle = !slots.is_empty() && slots.iter().all(|(_, facts)| !facts.active);
+            let what = format!("the former replication slot {name} and its state");
+            let command = Some(format!("outboxd teardown FILE --set slot.name={name}"));
+            if is_own && is_idle {
+                let reason = "it retains WAL until the disk is full, and may have events of its own. To list it:";
+                self.inventory.leave(what, reason, command);
+            } else {
+                let reason = "it may have events of its own. To list it:";
+                self.inventory.keep(what, reason, command);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a slot beside the configured one exists, which may have the only copy of some events.
+    fn add_held_position(&mut self, slots: &[(SlotName, SlotFacts)]) -> bool {
+        let name = &self.config.source.slot;
+        let other = slots.iter().find(|(slot, _)| slot != name);
+        if let Some((other, _)) = other {
+            self.inventory
+                .add_unknown_backlog(format!("replication slot {other} holds a position"));
+        }
+        other.is_some()
     }
 
     async fn add_losses(
@@ -139,10 +219,10 @@ impl WalSurvey<'_> {
                 .add_loss(format!("a gap may be open in {}", state.place));
         }
 
-        if let Some((other, _)) = slots.iter().find(|(slot, _)| slot != name) {
-            self.inventory
-                .add_unknown_backlog(format!("replication slot {other} holds a position"));
-        } else if !slots.is_empty() {
+        if self.add_held_position(slots) {
+            return;
+        }
+        if !slots.is_empty() {
             if let Err(error) = Box::pin(self.add_backlog(state)).await {
                 self.inventory.add_unknown_backlog(error);
             }
@@ -159,16 +239,10 @@ impl WalSurvey<'_> {
         let facts = database.facts_for_role(source).await?;
         let mut survey = Survey::for_command(database, &self.store, facts).await?;
         survey.rehearse(database).await;
-        match database
-            .slot_backlog(&survey.facts.stream, source)
-            .await?
-            .count
-        {
-            Pending::AtLeast(0) => self
-                .inventory
-                .add_unknown_backlog("the slot has too much WAL to search"),
-            Pending::Rows(count) | Pending::AtLeast(count) => self.inventory.add_waiting(count),
-            Pending::Unknown(reason) => self.inventory.add_unknown_backlog(reason),
+        let backlog = database.slot_backlog(&survey.facts.stream, source).await?;
+        match count_waiting(backlog.count) {
+            Ok(count) => self.inventory.add_waiting(count),
+            Err(reason) => self.inventory.add_unknown_backlog(reason),
         }
 
         if state.is_known() {
@@ -182,5 +256,32 @@ impl WalSurvey<'_> {
             }
         }
         Ok(())
+    }
+}
+
+/// Returns a number of waiting events that is zero only if there are none, or the reason why it is unknown.
+fn count_waiting(pending: Pending) -> Result<u64, String> {
+    match pending {
+        Pending::AtLeast(0) => Err("the slot has too much WAL to search".to_owned()),
+        Pending::Rows(count) | Pending::AtLeast(count) => Ok(count),
+        Pending::Unknown(reason) => Err(reason),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backlog_is_empty_only_after_a_complete_search() {
+        for (pending, expected) in [
+            (Pending::Rows(0), Some(0)),
+            (Pending::Rows(2), Some(2)),
+            (Pending::AtLeast(2), Some(2)),
+            (Pending::AtLeast(0), None),
+            (Pending::Unknown(String::new()), None),
+        ] {
+            assert_eq!(count_waiting(pending.clone()).ok(), expected, "{pending:?}");
+        }
     }
 }

@@ -84,7 +84,12 @@ impl ChangeTraces {
             keys
         };
         let wanted = RecordQuery {
-            store_keys: (!has_table).then(|| name_keys.clone()),
+            is_store: !has_table,
+            revealing_keys: if has_table {
+                Vec::new()
+            } else {
+                name_keys.clone()
+            },
             offset_keys: offset_keys.clone(),
             is_trace_of_slot: &|_| false,
             select: &select,

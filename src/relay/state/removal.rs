@@ -7,6 +7,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::config::{OffsetStore, Settings};
+use crate::model::own_offset::is_own_text;
 use crate::relay::delivery::exactly_once::{Guarantee, is_exactly_once_position};
 use crate::relay::offsets::{self, StoredOffsets};
 use crate::sink::{OffsetTopic, PositionTopic, TransactionSetupError};
@@ -20,6 +21,8 @@ pub(crate) struct TopicSearch {
     pub(crate) found: Vec<OwnRecords>,
     pub(crate) offsets: Vec<SharedOffset>,
     pub(crate) unread: Vec<UnreadTopic>,
+    /// Whether the brokers were asked, and have answered everything.
+    pub(crate) is_complete: bool,
 }
 
 /// The records in one topic that only outboxd has written, and only for this connector.
@@ -33,6 +36,8 @@ pub(crate) struct SharedOffset {
     pub(crate) topic: String,
     /// Whether the topic still shows that Debezium has written under this key.
     pub(crate) is_debeziums: bool,
+    /// Whether outboxd has written none since.
+    pub(crate) is_debeziums_latest: bool,
     /// The record, if it is the connector's own trace of a slot, which must stay as long as that slot.
     pub(crate) trace_of_slot: Option<OwnRecords>,
 }
@@ -46,8 +51,10 @@ pub(crate) struct UnreadTopic {
 
 /// What a search looks for.
 pub(in crate::relay) struct RecordQuery<'w> {
-    /// If the configured topic is the connector's store, the keys that reveal its former topics.
-    pub(in crate::relay) store_keys: Option<Vec<Value>>,
+    /// Whether the configured topic is the connector's store.
+    pub(in crate::relay) is_store: bool,
+    /// The keys that reveal the connector's other topics.
+    pub(in crate::relay) revealing_keys: Vec<Value>,
     /// The keys that Debezium would use too.
     pub(in crate::relay) offset_keys: Vec<Vec<u8>>,
     /// Returns whether such an offset is the connector's own trace of a slot.
@@ -85,7 +92,8 @@ impl TopicSearch {
     pub(crate) async fn for_guarantee(settings: &Settings, guarantee: &Guarantee) -> Self {
         let select = |values: &StoredOffsets| Vec::from_iter(own_position(guarantee, values));
         let wanted = RecordQuery {
-            store_keys: None,
+            is_store: false,
+            revealing_keys: Vec::new(),
             offset_keys: vec![guarantee.topic.key.clone()],
             is_trace_of_slot: &|_| false,
             select: &select,
@@ -97,8 +105,7 @@ impl TopicSearch {
     pub(in crate::relay) async fn run(settings: &Settings, wanted: &RecordQuery<'_>) -> Self {
         let own = settings.offsets.position_topic();
         let mut search = Self::default();
-        let is_store = wanted.store_keys.is_some();
-        Box::pin(search.add_topic(settings, own, is_store, wanted)).await;
+        Box::pin(search.add_topic(settings, own, wanted.is_store, wanted)).await;
         if !search.unread.is_empty() {
             return search;
         }
@@ -107,14 +114,19 @@ impl TopicSearch {
         if let OffsetStore::Topic(name) = &settings.worker_offsets {
             formers.push(name.clone());
         }
-        if let Some(keys) = wanted.store_keys.clone() {
+        let mut has_searched = true;
+        if !wanted.revealing_keys.is_empty() {
+            let keys = wanted.revealing_keys.clone();
             let is_wanted = move |key: &[u8]| {
                 let key: Value = serde_json::from_slice(key).unwrap_or_default();
                 keys.iter().any(|wanted| wanted.get(0) == key.get(0))
             };
             match Box::pin(offsets::search_other_topics(settings, is_wanted)).await {
                 Ok(found) => formers.extend(found.into_iter().map(|(topic, _)| topic)),
-                Err(error) => tracing::warn!("Cannot search the former offsets topics: {error}"),
+                Err(error) => {
+                    tracing::warn!("Cannot search the other offsets topics: {error}");
+                    has_searched = false;
+                }
             }
         }
 
@@ -123,6 +135,7 @@ impl TopicSearch {
         for topic in formers.iter().filter(|topic| topic.as_str() != own) {
             Box::pin(search.add_topic(settings, topic, false, wanted)).await;
         }
+        search.is_complete = has_searched && search.unread.is_empty();
         search
     }
 
@@ -162,8 +175,12 @@ impl TopicSearch {
         let traces = self
             .offsets
             .extract_if(.., |offset| offset.trace_of_slot.is_some());
-        self.found
-            .extend(traces.filter_map(|offset| offset.trace_of_slot));
+        for trace in traces.filter_map(|offset| offset.trace_of_slot) {
+            match self.found.iter_mut().find(|it| it.topic == trace.topic) {
+                Some(found) => found.records.extend(trace.records),
+                None => self.found.push(trace),
+            }
+        }
     }
 }
 
@@ -186,6 +203,8 @@ async fn read_topic(
     // outboxd replaces Debezium's offset with one that Debezium can still resume from.
     let of_debezium = records.into_foreign_values();
     let is_debeziums = present.iter().any(|key| of_debezium.contains_key(*key));
+    let mut latest = present.iter().filter_map(|key| values.get(*key));
+    let is_debeziums_latest = latest.any(|value| !is_own_text(value));
     if is_debeziums {
         keys.retain(|key| !present.contains(&key));
     }
@@ -200,6 +219,7 @@ async fn read_topic(
     let offset = (!staying.is_empty()).then(|| SharedOffset {
         topic: topic.to_owned(),
         is_debeziums,
+        is_debeziums_latest,
         trace_of_slot: OwnRecords::open(settings, topic, traces),
     });
     Ok((keys, offset))
@@ -213,4 +233,36 @@ pub(in crate::relay) fn own_position(
     let key = &guarantee.topic.key;
     let value = values.get(key)?;
     (is_exactly_once_position(value) && !guarantee.writer.is_foreign(value)).then(|| key.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn records_in(topic: &str) -> OwnRecords {
+        OwnRecords {
+            topic: topic.to_owned(),
+            records: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn traces_of_a_slot_join_the_other_records_of_their_topic() {
+        let trace_in = |topic: &str| SharedOffset {
+            topic: topic.to_owned(),
+            is_debeziums: false,
+            is_debeziums_latest: false,
+            trace_of_slot: Some(records_in(topic)),
+        };
+        let mut search = TopicSearch {
+            found: vec![records_in("store")],
+            offsets: vec![trace_in("store"), trace_in("former")],
+            ..TopicSearch::default()
+        };
+
+        search.release_traces_of_slot();
+        let topics = Vec::from_iter(search.found.iter().map(|found| found.topic.as_str()));
+        assert_eq!(topics, ["store", "former"]);
+        assert!(search.offsets.is_empty());
+    }
 }

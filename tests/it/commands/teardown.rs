@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::sqlserver::cdc::CdcFixture;
 use crate::sqlserver_mock::USER;
 use crate::support::cosmos::MockCosmos;
-use crate::support::database::TestDatabase;
+use crate::support::database::{TestDatabase, execute};
 use crate::support::mysql::Outbox;
 use crate::support::outboxd::{CommandOutput, Setup};
 use crate::support::polled::PolledOutbox;
@@ -43,6 +43,20 @@ fn apply(setup: &Setup, flags: &[&str]) -> CommandOutput {
 fn assert_refused(output: &CommandOutput, reason: &str) {
     output.assert_exit(3, &[]);
     assert!(output.stderr.contains(reason), "{output}");
+}
+
+/// Asserts that a teardown fails, names the slot first, and changes nothing. Returns its output.
+pub async fn assert_slot_and_state_stay(setup: &Setup, database: &TestDatabase) -> CommandOutput {
+    let before = dump_catalog(database).await;
+    let output = apply(setup, &["--discard-pending"]);
+
+    output.assert_exit(1, &[]);
+    let first_line = format!("not removed: replication slot {}", database.name);
+    assert!(output.stdout.starts_with(&first_line), "{output}");
+    assert!(!output.stdout.contains("\nremoved: "), "{output}");
+    assert!(!output.stdout.contains("DROP "), "{output}");
+    assert_eq!(dump_catalog(database).await, before);
+    output
 }
 
 fn wal_setup(database: &TestDatabase) -> Setup {
@@ -204,10 +218,125 @@ async fn slot_that_may_be_another_readers_is_kept() {
     database.insert_unchecked_event("CLM-2", "{}").await;
     let advance = format!("SELECT pg_replication_slot_advance('{name}', pg_current_wal_lsn())");
     database.execute(&advance).await;
-    for reason in ["something else has moved it", "nothing shows that outboxd"] {
-        apply(&setup, &["--discard-pending"]).assert_exit(0, &[reason, "pg_drop_replication_slot"]);
+    let output = assert_slot_and_state_stay(&setup, &database).await;
+
+    database.execute(&output.suggested_sql()).await;
+    apply(&setup, &["--discard-pending"]).assert_exit(0, &["removed: the connector's state"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slot_of_a_role_without_a_store_is_kept() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let name = &database.name;
+    let sql = format!(
+        "CREATE ROLE {name} LOGIN REPLICATION PASSWORD 'postgres';
+         GRANT SELECT ON outbox TO {name};
+         CREATE PUBLICATION {name} FOR TABLE outbox"
+    );
+    database.execute(&sql).await;
+    let mut setup = wal_setup(&database);
+    setup.set("database.user", name);
+
+    deliver_one(&setup, &database).await;
+    assert_slot_and_state_stay(&setup, &database).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slot_is_removed_after_a_kill_unless_debezium_may_have_it() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let (name, kafka) = (&database.name, &database.services.kafka);
+    let mut setup = wal_setup(&database);
+    setup.set("name", name);
+    let mut outboxd = setup.start().await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    outboxd.kill();
+    database.wait_until_slot_is_free().await;
+
+    setup.worker = Some("offset.storage.file.filename=offsets.dat".to_owned());
+    assert_slot_and_state_stay(&setup, &database).await;
+    setup.worker = None;
+
+    // No setting names this topic.
+    let offsets = format!("{name}-offsets");
+    let key = json!([name, {"server": name}]).to_string();
+    let record = || BaseRecord::<str, str>::to(&offsets).key(key.as_str());
+    topic::create(kafka, &offsets, 1).await;
+    topic::write_record(kafka, record().payload(r#"{"lsn":8,"txId":7,"ts_usec":1}"#));
+    assert_slot_and_state_stay(&setup, &database).await;
+    topic::write_record(kafka, record());
+
+    apply(&setup, &[]).assert_exit(0, &[]);
+    assert_eq!(database.slot_column("slot_name").await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn former_slot_that_stays_fails_the_teardown() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let name = &database.name;
+    let mut setup = wal_setup(&database);
+    deliver_one(&setup, &database).await;
+    setup.set("slot.name", &format!("{name}_2"));
+    let mut outboxd = setup.start().await;
+    assert_eq!(outboxd.stop().await, 0);
+
+    let output = eventually("the new slot is free", async || {
+        Some(apply(&setup, &["--discard-pending"])).filter(|output| output.code != 3)
+    })
+    .await;
+    output.assert_exit(1, &[&format!("removed: replication slot {name}_2")]);
+
+    setup.set("slot.name", name);
+    apply(&setup, &["--discard-pending"]).assert_exit(0, &[]);
+    assert_eq!(database.slot_column("slot_name").await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn printed_sql_works_for_an_administrator_who_is_no_superuser() {
+    for role in [Role::Owner, Role::WithEmptyPublication] {
+        let database = TestDatabase::with_outbox(Services::shared()).await;
+        let name = &database.name;
+        let admin = format!("{name}_admin");
+        // Before PostgreSQL 16, only a superuser can give a role REPLICATION.
+        let sql = format!(
+            "CREATE ROLE {admin} LOGIN CREATEROLE REPLICATION PASSWORD 'admin';
+             ALTER DATABASE {name} OWNER TO {admin};
+             ALTER TABLE outbox OWNER TO {admin};
+             SET ROLE {admin}; CREATE ROLE {name} LOGIN PASSWORD 'postgres'; RESET ROLE;
+             ALTER ROLE {name} REPLICATION"
+        );
+        database.execute(&sql).await;
+        let session = database.open_session().await;
+        execute(&session, &format!("SET SESSION AUTHORIZATION {admin}")).await;
+        let before = dump_catalog(&database).await;
+
+        if role != Role::Owner {
+            let migration = format!("CREATE PUBLICATION {name} FOR TABLE outbox");
+            execute(&session, &migration).await;
+        }
+        let mut setup = wal_setup(&database);
+        role.configure(&mut setup, &database);
+        let port = database.services.pg_port;
+        let url = format!("postgres://{admin}:admin@localhost:{port}");
+        let output = setup.run_command("setup", &["--apply", "--as", &url]);
+        output.assert_exit(0, &[]);
+
+        if role != Role::Owner {
+            let refusal = apply(&setup, &[]);
+            assert_refused(&refusal, "have an administrator run:\n");
+            let (_, sql) = refusal.stderr.split_once("administrator run:\n").unwrap();
+            execute(&session, sql).await;
+        }
+        let output = apply(&setup, &[]);
+        output.assert_exit(0, &[]);
+        let has_removed = output.stdout.contains("removed: ");
+        assert_eq!(has_removed, role == Role::Owner, "{output}");
+        execute(&session, &output.suggested_sql()).await;
+
+        assert_eq!(dump_catalog(&database).await, before);
+        let find_role = format!("SELECT to_regrole('{name}')::text");
+        assert_eq!(database.query_text(&find_role).await, None);
     }
-    assert!(database.slot_column("slot_name").await.is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -216,6 +345,14 @@ async fn running_paused_or_registered_connector_is_refused() {
     let setup = wal_setup(&database);
     let mut outboxd = setup.start().await;
     assert_refused(&apply(&setup, &["--discard-pending"]), "is in use");
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    let listing = setup.run_command("teardown", &[]);
+    listing.assert_exit(0, &["it is being read"]);
+    assert!(
+        !listing.stdout.contains("pg_drop_replication_slot"),
+        "{listing}"
+    );
 
     outboxd.send_control("pause").await;
     let address = outboxd.wait_for_http_address().await;

@@ -5,6 +5,7 @@
 use rdkafka::producer::BaseRecord;
 use serde_json::{Value, json};
 
+use crate::commands::teardown::assert_slot_and_state_stay;
 use crate::log::holding_slot::{STRING_CONVERTER, insert_and_delete_sql, keys_until};
 use crate::support::database::TestDatabase;
 use crate::support::missing_events::{open_gaps, wait_for_open_gap};
@@ -174,17 +175,22 @@ async fn slot_that_is_dropped_with_its_publication_opens_a_gap() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn offset_for_a_return_to_debezium_keeps_the_slot() {
+async fn offset_for_a_return_to_debezium_keeps_the_slot_while_it_is_the_latest() {
     let mut registration = Registration::start().await;
     registration.delete().await;
-    assert_eq!(registration.worker.process.stop().await, 0);
 
     let adopt = registration.file.run_command("adopt", &[]);
     let start = adopt.stdout.find(r#"{"lsn""#).expect("an offset");
     let mut offsets = serde_json::Deserializer::from_str(&adopt.stdout[start..]).into_iter();
     registration.store_offset(&offsets.next().unwrap().unwrap());
 
+    assert_slot_and_state_stay(&registration.file, &registration.database).await;
+    assert!(registration.offset().is_some());
+
+    registration.register("second").await;
+    registration.delete().await;
+    assert_eq!(registration.worker.process.stop().await, 0);
     registration.tear_down().assert_exit(0, &[]);
-    let slot = registration.database.slot_column("slot_name").await;
-    assert!(slot.is_some() && registration.offset().is_some());
+    assert_eq!(registration.database.slot_column("slot_name").await, None);
+    assert_eq!(registration.offset(), None);
 }

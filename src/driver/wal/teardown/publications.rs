@@ -1,5 +1,6 @@
 //! The publications in a teardown's inventory, and the state in their comments.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use postgres_protocol::escape::escape_identifier;
@@ -9,7 +10,8 @@ use crate::driver::postgres::teardown::Sessions;
 use crate::driver::teardown::{Inventory, Removal};
 use crate::model::{ConnectorIdentity, PublicationName, SlotName};
 use crate::source::postgres::{
-    CommentedPublication, Database, SourceError, recorded_owners, state_removal_sql,
+    CommentedPublication, Database, SourceError, as_publication_owner_sql, recorded_owners,
+    state_removal_sql,
 };
 
 /// All publications of the connector's database.
@@ -88,12 +90,12 @@ impl<'c> Publications<'c> {
                 inventory.keep(what, "another connector uses it", None);
             } else if is_store {
                 let reason = "another connector may store its state there. If none does:";
-                inventory.keep(what, reason, Some(drop_publication_sql(name)));
+                inventory.keep(what, reason, Some(self.drop_sql(publication)));
             } else {
                 inventory.keep(
                     what,
                     "Debezium or a migration may have created it, and any slot can read it. If nothing needs it:",
-                    Some(drop_publication_sql(name)),
+                    Some(self.drop_sql(publication)),
                 );
             }
         }
@@ -108,7 +110,7 @@ impl<'c> Publications<'c> {
         };
 
         let removal = Removal::new(format!("publication {}", marker.name), action);
-        let removal = removal.with_sql(drop_publication_sql(&marker.name));
+        let removal = removal.with_sql(self.drop_sql(marker));
         removal.allowed_if(marker.is_owned)
     }
 
@@ -126,9 +128,9 @@ impl<'c> Publications<'c> {
         };
 
         let options = self.config.source.with_publication(name);
-        let sql = state_removal_sql(&options, retired, is_dropped);
+        let statement = state_removal_sql(&options, retired, is_dropped);
+        let sql = self.for_administrator(publication, statement.clone());
         let sessions = Rc::clone(&self.sessions);
-        let statement = sql.clone();
         let action = async move {
             let remove =
                 async |database: &Database| database.remove_state(&options, &statement).await;
@@ -136,6 +138,21 @@ impl<'c> Publications<'c> {
         };
         let removal = Removal::new(what, action).with_sql(sql);
         removal.allowed_if(publication.is_owned)
+    }
+
+    fn drop_sql(&self, publication: &CommentedPublication) -> String {
+        let name = escape_identifier(publication.name.as_str());
+        self.for_administrator(publication, format!("DROP PUBLICATION {name};"))
+    }
+
+    /// Returns the statement in a form that also works for an administrator who is no superuser.
+    fn for_administrator(&self, publication: &CommentedPublication, statement: String) -> String {
+        let Some(owner) = &publication.grantable_owner else {
+            return statement;
+        };
+        let mut options = self.config.source.with_publication(&publication.name);
+        options.user.clone_from(owner);
+        as_publication_owner_sql(&options, &statement)
     }
 
     /// Adds a loss for each comment with state that a start would not read, and that was thus not judged.
@@ -155,26 +172,16 @@ impl<'c> Publications<'c> {
         }
     }
 
-    /// Lists the other slots that are on record under the connector's name.
-    pub(super) fn keep_former_slots(&self, retired: &[SlotName], inventory: &mut Inventory) {
+    /// Returns the slots that are on record under the connector's name, and whether each has its events too.
+    pub(super) fn find_namesakes(&self) -> BTreeMap<SlotName, bool> {
         let own = self.config.identity();
-        let mut slots = Vec::new();
-        for publication in &self.all {
-            let records = recorded_owners(&publication.comment).into_iter();
-            let namesakes = records.filter(|(_, owner)| !own.compare(owner).name);
-            slots.extend(namesakes.map(|(slot, _)| slot));
-        }
-        slots.retain(|slot| !retired.contains(slot));
-        slots.sort_unstable();
-        slots.dedup();
-
-        for slot in slots {
-            inventory.keep(
-                format!("the former replication slot {slot} and its state"),
-                "it may have events of its own. To list it:",
-                Some(format!("outboxd teardown FILE --set slot.name={slot}")),
-            );
-        }
+        let comments = self.all.iter().map(|publication| &publication.comment);
+        comments
+            .flat_map(|comment| recorded_owners(comment))
+            .map(|(slot, owner)| (slot, own.compare(&owner)))
+            .filter(|(_, difference)| !difference.name)
+            .map(|(slot, difference)| (slot, !difference.affects_events()))
+            .collect()
     }
 }
 
@@ -188,8 +195,4 @@ fn has_other_connector(publication: &CommentedPublication, retired: &[SlotName])
     parts
         .iter()
         .any(|part| prefixes.iter().any(|prefix| part.starts_with(prefix)))
-}
-
-fn drop_publication_sql(name: &PublicationName) -> String {
-    format!("DROP PUBLICATION {};", escape_identifier(name.as_str()))
 }

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use super::decision::{Decision, Doubt, Obstacle};
 use crate::driver::postgres::teardown::Sessions;
 use crate::driver::teardown::{Inventory, Removal};
 use crate::model::SlotName;
@@ -41,59 +42,69 @@ pub(super) async fn find_slots(
     Ok(slots)
 }
 
-/// Returns why the configured slot is not proven to be only this connector's.
-pub(super) const fn doubt_about_slot(
-    is_recorded: bool,
-    has_later_reader: bool,
-    has_debezium_offset: bool,
-) -> Option<&'static str> {
-    if !is_recorded {
-        Some("nothing shows that outboxd has created or read it")
-    } else if has_later_reader {
-        Some("something else has moved it since outboxd stopped, or outboxd was killed")
-    } else if has_debezium_offset {
-        Some("Debezium has an offset for it")
-    } else {
-        None
-    }
-}
-
-/// Adds the slot's removal, or keeps the slot if there is a `doubt` about whose it is.
+/// Adds the slot as what is removed, what stays, or the reason for a refusal.
 pub(super) fn add_slot(
     sessions: &Rc<Sessions>,
     name: &SlotName,
     facts: &SlotFacts,
-    doubt: Option<&str>,
+    decision: Decision,
     inventory: &mut Inventory,
 ) {
     let what = format!("replication slot {name}");
-    if facts.active {
-        let holder = facts.holder.as_ref();
-        let process = holder.map(|holder| format!(" by server process {}", holder.pid));
-        inventory.add_use(format!(
-            "{what} is in use{}; stop its reader first",
-            process.unwrap_or_default()
-        ));
+    let sql = format!("SELECT pg_drop_replication_slot('{name}');");
+    match decision {
+        Decision::Remove => {
+            let sessions = Rc::clone(sessions);
+            let name = name.clone();
+            let action = async move {
+                let drop_slot = async |database: &Database| database.drop_slot(&name).await;
+                sessions.run(drop_slot).await
+            };
+            inventory.remove(Removal::new(what, action).with_sql(sql));
+        }
+        Decision::Keep(doubt) => {
+            let reason = format!(
+                "{}. It retains WAL until the disk is full. If nothing needs it or the events that wait in it, \
+                 drop it, and run this again with --discard-pending:",
+                describe(doubt)
+            );
+            inventory.leave(what, &reason, Some(sql));
+        }
+        Decision::Refuse(Obstacle::Active) => {
+            let holder = facts.holder.as_ref();
+            let process = holder.map(|holder| format!(" by server process {}", holder.pid));
+            inventory.add_use(format!(
+                "{what} is in use{}; stop its reader first",
+                process.unwrap_or_default()
+            ));
+            inventory.leave(what, "it is being read", None);
+        }
+        Decision::Refuse(Obstacle::UnreadableStore) => {
+            inventory.add_use(format!(
+                "it is unknown whose {what} is, because the offsets topic cannot be read; run this again once \
+                 it can. If nothing needs the slot or the events that wait in it, drop it with:\n    {sql}"
+            ));
+            inventory.leave(what, "it is unknown whose it is", None);
+        }
     }
-
-    let sql = drop_slot_sql(name);
-    if let Some(doubt) = doubt {
-        let reason = format!(
-            "{doubt}. It retains WAL until the disk is full, so unless something reads it:"
-        );
-        inventory.keep(what, &reason, Some(sql));
-        return;
-    }
-
-    let sessions = Rc::clone(sessions);
-    let name = name.clone();
-    let action = async move {
-        let drop_slot = async |database: &Database| database.drop_slot(&name).await;
-        sessions.run(drop_slot).await
-    };
-    inventory.remove(Removal::new(what, action).with_sql(sql));
 }
 
-pub(super) fn drop_slot_sql(name: &SlotName) -> String {
-    format!("SELECT pg_drop_replication_slot('{name}');")
+const fn describe(doubt: Doubt) -> &'static str {
+    match doubt {
+        Doubt::NoStore => {
+            "nothing shows whose it is, because the role owns no publication and the settings name no offsets \
+             topic (a worker's settings need --worker)"
+        }
+        Doubt::NotOnRecord => "nothing shows that outboxd has created or read it",
+        Doubt::DebeziumsOffset => "its latest offset is Debezium's",
+        Doubt::MovedAfterStop => "something else has moved it since outboxd stopped",
+        Doubt::OffsetOutOfReach => {
+            "Debezium may have taken it over: outboxd has recorded no clean stop, and does not read the store \
+             that the settings give Debezium for its offsets"
+        }
+        Doubt::OffsetUnread => {
+            "Debezium may have taken it over: outboxd has recorded no clean stop, and cannot read the topics \
+             that might have Debezium's offset"
+        }
+    }
 }

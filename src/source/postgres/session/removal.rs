@@ -15,6 +15,8 @@ pub(crate) struct CommentedPublication {
     pub(crate) comment: String,
     /// Whether the session may change and drop it.
     pub(crate) is_owned: bool,
+    /// The owner, unless that is a superuser, whose role no other administrator can obtain.
+    pub(crate) grantable_owner: Option<String>,
 }
 
 /// A function `outboxd_notify`, with one of the triggers that call it.
@@ -86,7 +88,8 @@ impl Database {
     ) -> Result<Vec<CommentedPublication>, SourceError> {
         let sql =
             "SELECT pubname::text, coalesce(pg_catalog.obj_description(oid, 'pg_publication'), ''),
-                          pg_catalog.pg_has_role(pubowner, 'USAGE')
+                          pg_catalog.pg_has_role(pubowner, 'USAGE'),
+                          (SELECT rolname::text FROM pg_catalog.pg_roles r WHERE r.oid = pubowner AND NOT rolsuper)
                    FROM pg_catalog.pg_publication ORDER BY pubname";
         let rows = self.query(OPERATION, sql, &[]).await?;
         let publications = rows.iter().filter_map(|row| {
@@ -94,6 +97,7 @@ impl Database {
                 name: PublicationName::new(row.get::<_, &str>(0)).ok()?,
                 comment: row.get(1),
                 is_owned: row.get(2),
+                grantable_owner: row.get(3),
             })
         });
         Ok(publications.collect())
@@ -179,6 +183,7 @@ mod tests {
                       outboxd gaps of a_2: {}; outboxd slot=a left=0/1 xid=7 read=1 system=1"
                 .to_owned(),
             is_owned: true,
+            grantable_owner: None,
         };
 
         let slots = [SlotName::new("a").unwrap()];

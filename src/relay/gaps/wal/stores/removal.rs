@@ -1,11 +1,17 @@
 //! What a teardown needs to know about a slot's stores.
 
+use serde_json::json;
+
 use super::{Place, State, WalStore};
-use crate::model::{ConnectorIdentity, SlotName};
+use crate::config::OffsetStore;
+use crate::model::{ConnectorIdentity, Lsn, SlotName};
 use crate::relay::delivery::exactly_once::Guarantee;
 use crate::relay::offsets::{StoredOffsets, find_own_position};
 use crate::relay::state::removal::{RecordQuery, TopicSearch, own_position};
-use crate::source::postgres::{SlotFacts, SlotSession, SourceError};
+use crate::source::postgres::{SlotSession, SourceError};
+
+/// Debezium Server stores its offsets under the name of its sink.
+const SERVER_NAME: &str = "kafka";
 
 impl State {
     pub(crate) fn owner(&self) -> Option<&ConnectorIdentity> {
@@ -23,19 +29,34 @@ impl State {
         Vec::from_iter(names.filter_map(|name| SlotName::new(name.as_str()).ok()))
     }
 
-    /// Returns whether the slot is past the position that outboxd has recorded last.
-    pub(crate) fn has_later_reader(&self, slot: &SlotFacts) -> bool {
-        let mut record = self.stored.record.iter();
-        record.any(|record| slot.confirmed_flush_lsn > Some(record.confirmed))
+    /// Returns whether a relay has recorded a position of the slot.
+    pub(crate) const fn has_position(&self) -> bool {
+        self.stored.record.is_some()
+    }
+
+    /// A position from another database system means nothing.
+    fn final_position_on(&self, system: &str) -> Option<Lsn> {
+        let record = self.stored.record.as_ref()?;
+        (record.is_last && record.reads.system == system).then_some(record.confirmed)
     }
 }
 
 impl WalStore {
-    /// Finds the records of these slots, and the position of exactly-once delivery. The brokers are
-    /// asked only if a start would ask them too.
+    /// Returns the position of the last clean stop.
+    pub(crate) async fn final_position(
+        &self,
+        database: &dyn SlotSession,
+        state: &State,
+    ) -> Result<Option<Lsn>, SourceError> {
+        Ok(state.final_position_on(&self.comments(database).await?.system))
+    }
+
+    /// Finds the records of these slots, the position of exactly-once delivery, and Debezium's offset.
+    /// A connector that has never run asks the brokers only if a start would ask them too.
     pub(crate) async fn find_records(
         &self,
         database: &dyn SlotSession,
+        state: &State,
         slots: &[SlotName],
     ) -> Result<TopicSearch, SourceError> {
         let config = self.config();
@@ -45,7 +66,9 @@ impl WalStore {
         let may_have_records = self.has_named_topic()
             || guarantee.is_some()
             || matches!(place, Place::StatePublication(_));
-        if !may_have_records {
+        let may_have_offset =
+            state.has_position() && matches!(config.offsets, OffsetStore::Topic(_));
+        if !may_have_records && !may_have_offset {
             return Ok(TopicSearch::default());
         }
 
@@ -54,7 +77,8 @@ impl WalStore {
             let position = guarantee.as_ref();
             let position = position.and_then(|guarantee| own_position(guarantee, values));
             let mut keys = Vec::from_iter(position);
-            for (key, value) in values {
+            // State in a topic that a start would not read has not been searched for gaps.
+            for (key, value) in values.iter().filter(|_| may_have_records) {
                 if slots
                     .iter()
                     .any(|slot| topic.is_record_of(slot, key, value))
@@ -70,9 +94,24 @@ impl WalStore {
             find_own_position(offset, &config.source).is_some()
                 && !guarantee.any(|guarantee| guarantee.writer.is_foreign(offset))
         };
+
+        let partition = json!({"server": config.topic_prefix});
+        let offset_keys = [config.name.as_str(), SERVER_NAME].map(|name| json!([name, partition]));
+        let is_store = matches!(place, Place::Topic(_));
+        let was_killed = state.final_position_on(&comments.system).is_none();
+        let revealing_keys = if is_store {
+            vec![topic.state_key()]
+        } else if was_killed && may_have_offset && !config.names_offsets_topic {
+            // Without the worker's file, the name of its topic is only a default.
+            offset_keys.to_vec()
+        } else {
+            Vec::new()
+        };
+
         let wanted = RecordQuery {
-            store_keys: matches!(place, Place::Topic(_)).then(|| vec![topic.state_key()]),
-            offset_keys: vec![config.offset_key("server").into_bytes()],
+            is_store,
+            revealing_keys,
+            offset_keys: Vec::from(offset_keys.map(|key| key.to_string().into_bytes())),
             is_trace_of_slot: &is_trace_of_slot,
             select: &select,
         };
