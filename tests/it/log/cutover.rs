@@ -2,11 +2,13 @@
 
 mod avro;
 mod changes;
+mod server;
 
 use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
 
+use crate::commands::teardown::assert_slot_and_state_stay;
 use crate::support::connect::ConnectWorker;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
@@ -205,14 +207,26 @@ async fn cutover_and_rollback_preserve_events_order_and_partitions() {
     let written = load.finish(database).await;
     let records = cutover.wait_for_events(&written).await;
     connect.stop_connector().await;
+    database.wait_until_slot_is_free().await;
+    assert_slot_and_state_stay(&setup, database).await;
     assert_state_is_ignored(&cutover, &connect).await;
 
     // The slot is now far beyond outboxd's state, but Debezium has delivered that stretch.
-    database.wait_until_slot_is_free().await;
-    let outboxd = setup.start().await;
+    let mut outboxd = setup.start().await;
     database.wait_until_confirmed().await;
     wait_until_gaps_close(&outboxd).await;
     assert!(!reports_loss(&outboxd.log()), "{}", outboxd.log());
+
+    // After a kill, only Debezium's offset shows the return.
+    outboxd.kill();
+    database.wait_until_slot_is_free().await;
+    connect
+        .roll_back(&setup.run_command("adopt", &[]).stdout)
+        .await;
+    database.wait_until_slot_is_streamed().await;
+    connect.stop_connector().await;
+    database.wait_until_slot_is_free().await;
+    assert_slot_and_state_stay(&setup, database).await;
 
     let verdict = verify_delivery(&written, &records);
     println!(

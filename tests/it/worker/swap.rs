@@ -4,8 +4,10 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 
+use crate::commands::teardown::assert_slot_and_state_stay;
 use crate::support::connect::ConnectWorker;
 use crate::support::database::TestDatabase;
+use crate::support::outboxd::Setup;
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic::{self, Record};
 use crate::support::worker::{RestApi, WorkerSetup, example_connector};
@@ -117,4 +119,9 @@ async fn connectors_registered_once_survive_a_swap_in_each_direction() {
         (verdict.missing, verdict.unexpected, verdict.out_of_order),
         (0, 0, 0)
     );
+
+    // A file without the worker's settings does not reveal that the connector is still registered.
+    connect.stop_connector().await;
+    database.wait_until_slot_is_free().await;
+    assert_slot_and_state_stay(&Setup::new(&database), &database).await;
 }
