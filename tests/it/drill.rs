@@ -10,6 +10,7 @@ mod replica;
 mod report;
 mod site;
 mod steps;
+mod teardown;
 mod workers;
 
 use std::path::Path;
@@ -33,6 +34,10 @@ async fn ordinary_month_needs_no_person() {
 
     let mut site = Site::start(Product::named(&product_name), &logs).await;
 
+    // A teardown rightly refuses after a loss.
+    let is_loss = |(_, step): &(_, Step)| matches!(step, Step::LostSlot | Step::PlantedLoss);
+    let ends_with_teardown = site.product == Product::Outboxd && !steps.iter().any(is_loss);
+
     println!("{}", report::HEADER);
     let mut failed = Vec::new();
     for (name, step) in steps {
@@ -54,4 +59,8 @@ async fn ordinary_month_needs_no_person() {
 
     println!("\n{}", site.summarise().await);
     assert!(failed.is_empty(), "failed steps: {}", failed.join(", "));
+
+    if ends_with_teardown {
+        teardown::retire_connector(&mut site).await;
+    }
 }

@@ -96,6 +96,10 @@ impl Application {
             .spawn(keep_writing(port, Arc::clone(&self.journal)));
     }
 
+    pub async fn stop(&mut self) {
+        self.task.shutdown().await;
+    }
+
     pub async fn wait_for_writes(&self, count: usize) {
         let end = self.journal().next_id() + count;
         let has_written = async || (self.journal().next_id() >= end).then_some(());

@@ -137,6 +137,34 @@ impl Database {
         eventually("the connector reads its slot", find_reader).await;
     }
 
+    /// Waits until the relay has confirmed everything that was written so far.
+    pub async fn wait_until_confirmed(&self) {
+        // An open transaction could still commit an event.
+        let session = connect_with_retry(self.port, NAME).await;
+        let sql = "SELECT pg_current_wal_lsn()::text WHERE NOT EXISTS (
+                       SELECT FROM pg_stat_activity WHERE usename = 'application' AND state <> 'idle')";
+        let find_end = async || session.query_one(sql, &[]).await.ok();
+        let end: String = eventually("the application is idle", find_end).await.get(0);
+
+        let sql = "SELECT FROM pg_replication_slots WHERE slot_name = $1 AND confirmed_flush_lsn >= $2::text::pg_lsn";
+        let find_slot = async || session.query_one(sql, &[&NAME, &end]).await.ok();
+        eventually("the relay confirms the last event", find_slot).await;
+    }
+
+    /// Returns the logical slots of all nodes, each with its node.
+    pub async fn logical_slots(&self) -> Vec<String> {
+        let mut slots = Vec::new();
+        for node in NODES {
+            let session = connect_with_retry(self.read_port(node, "port"), NAME).await;
+            let sql =
+                "SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'logical'";
+            for row in session.query(sql, &[]).await.expect("list the slots") {
+                slots.push(format!("{} on {node}", row.get::<_, &str>(0)));
+            }
+        }
+        slots
+    }
+
     pub async fn restart_primary(&self) {
         let Roles { primary, .. } = self.wait_for_roles().await;
         self.patronictl("restart", &[primary]);

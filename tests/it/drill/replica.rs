@@ -13,6 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 
 use super::database::NAME;
+use crate::support::outboxd::CommandOutput;
 use crate::support::services::{dev_script_path, scratch_dir, send_signal};
 use crate::support::worker::{RestApi, program};
 use crate::support::{eventually, free_port, http, memory};
@@ -173,6 +174,16 @@ impl Replica {
         command.args(arguments).arg(format!("connector:{NAME}"));
         command.arg("--worker").arg(&self.worker_file);
         command.output().expect("run outboxd")
+    }
+
+    /// Runs one of outboxd's commands with this replica's settings, and no connector but the given one.
+    pub fn run_with_worker_file(&self, arguments: &[&str]) -> CommandOutput {
+        let mut command = program();
+        command
+            .args(arguments)
+            .arg("--worker")
+            .arg(&self.worker_file);
+        CommandOutput::from_output(command.output().expect("run outboxd"))
     }
 
     pub fn write_to_log(&self, heading: &str) {
