@@ -43,10 +43,14 @@ impl TeardownArgs {
         let sources = &self.sources;
         let loaded = sources.load(self.connector.clone());
         let loaded = loaded.and_then(|loaded| Ok((loaded.config, sources.load_worker()?)));
-        let (config, worker) = match loaded {
+        let (mut config, worker) = match loaded {
             Ok(loaded) => loaded,
             Err(errors) => return print_error(&errors, Exit::Usage),
         };
+        // A deleted connector has only a file, and its own login may have no access to its records.
+        if let Some(worker) = &worker {
+            worker.lend_client(&mut config);
+        }
 
         let request = TeardownRequest {
             login_url: self.url.clone(),

@@ -88,8 +88,13 @@ impl WorkerConfig {
         let common = config.common_mut();
         name.clone_into(&mut common.name);
         common.http.clone_from(&self.settings.http);
-        common.worker_client = Some(self.settings.client.clone());
+        self.lend_client(&mut config);
         Ok(LoadedConnector { config, warnings })
+    }
+
+    /// Lets a connector use the worker's login for the worker's offsets topic.
+    pub(crate) fn lend_client(&self, connector: &mut Connector) {
+        connector.common_mut().worker_client = Some(self.settings.client.clone());
     }
 
     /// Explains how each option of a registered connector is interpreted.

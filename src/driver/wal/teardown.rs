@@ -107,6 +107,15 @@ impl WalSurvey<'_> {
             self.inventory
                 .keep(what, "they stay as long as the slot", None);
             self.add_held_position(&slots);
+            for unread in topics
+                .unread
+                .iter()
+                .filter(|_| record == Record::Unreadable)
+            {
+                let (topic, reason) = (&unread.topic, &unread.reason);
+                self.inventory
+                    .add_use(format!("topic {topic} cannot be read: {reason}"));
+            }
             return Ok(());
         }
 
