@@ -10,7 +10,7 @@ use std::time::Duration;
 use jaded::{Parser, PrimitiveType, Value as JavaValue};
 use serde_json::Value;
 
-pub(super) use other_topics::search_other_topics;
+pub(super) use other_topics::{has_denied_topic, search_other_topics};
 pub(super) use own::find_own_position;
 pub(crate) use own::{return_offset, worker_offset};
 

@@ -100,36 +100,39 @@ impl WalSurvey<'_> {
             keeps_slot |= decision != Decision::Remove;
             add_slot(&sessions, slot, facts, decision, &mut self.inventory);
         }
-        Box::pin(self.add_former_slots(&publications, continued, &retired)).await?;
+        let former_slots = self.add_former_slots(&publications, continued, &retired);
+        let keeps_former_slot = Box::pin(former_slots).await?;
 
-        if keeps_slot {
+        if keeps_slot || keeps_former_slot {
             let what = "the connector's state and offsets, the publication and the role";
             self.inventory
                 .keep(what, "they stay as long as the slot", None);
+        } else {
+            topics.release_traces_of_slot();
+            self.inventory.add_topics(std::mem::take(&mut topics));
+            publications.add_to(&retired, &mut self.inventory);
+            publications.add_unread_comments(&retired, &mut self.inventory);
+            let is_shared = publications.is_shared(&retired);
+            keep_role(
+                database,
+                &config.source.user,
+                is_shared,
+                &mut self.inventory,
+            )
+            .await?;
+        }
+
+        if keeps_slot {
             self.add_held_position(&slots);
-            for unread in topics
-                .unread
-                .iter()
-                .filter(|_| record == Record::Unreadable)
-            {
-                let (topic, reason) = (&unread.topic, &unread.reason);
-                self.inventory
-                    .add_use(format!("topic {topic} cannot be read: {reason}"));
+            if record == Record::Unreadable {
+                for unread in &topics.unread {
+                    let (topic, reason) = (&unread.topic, &unread.reason);
+                    self.inventory
+                        .add_use(format!("topic {topic} cannot be read: {reason}"));
+                }
             }
             return Ok(());
         }
-
-        topics.release_traces_of_slot();
-        self.inventory.add_topics(topics);
-        publications.add_to(&retired, &mut self.inventory);
-        publications.add_unread_comments(&retired, &mut self.inventory);
-        keep_role(
-            database,
-            &config.source.user,
-            publications.is_shared(&retired),
-            &mut self.inventory,
-        )
-        .await?;
 
         if self.inventory.has_removals() {
             let has_waited = publications.contains(&name.wait_marker());
@@ -176,17 +179,19 @@ impl WalSurvey<'_> {
         }
     }
 
-    /// Lists the slots from before a change of `slot.name`, each of which needs a teardown of its own.
+    /// Lists the slots from before a change of `slot.name`, each of which needs a teardown of its own. Returns
+    /// whether one of them is left to retain WAL.
     async fn add_former_slots(
         &mut self,
         publications: &Publications<'_>,
         continued: Vec<SlotName>,
         retired: &[SlotName],
-    ) -> Result<(), SourceError> {
+    ) -> Result<bool, SourceError> {
         let mut former = publications.find_namesakes();
         former.extend(continued.into_iter().map(|slot| (slot, true)));
         former.retain(|slot, _| !retired.contains(slot));
 
+        let mut is_any_left = false;
         for (name, is_own) in former {
             let slots = find_slots(&self.sessions.first, &name).await?;
             let is_idle = !slots.is_empty() && slots.iter().all(|(_, facts)| !facts.active);
@@ -195,12 +200,13 @@ impl WalSurvey<'_> {
             if is_own && is_idle {
                 let reason = "it retains WAL until the disk is full, and may have events of its own. To list it:";
                 self.inventory.leave(what, reason, command);
+                is_any_left = true;
             } else {
                 let reason = "it may have events of its own. To list it:";
                 self.inventory.keep(what, reason, command);
             }
         }
-        Ok(())
+        Ok(is_any_left)
     }
 
     /// Returns whether a slot beside the configured one exists, which may have the only copy of some events.

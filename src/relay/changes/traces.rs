@@ -90,6 +90,7 @@ impl ChangeTraces {
             } else {
                 name_keys.clone()
             },
+            partition: None,
             offset_keys: offset_keys.clone(),
             is_trace_of_slot: &|_| false,
             select: &select,

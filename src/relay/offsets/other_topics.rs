@@ -33,13 +33,27 @@ pub(in crate::relay) async fn search_other_topics(
         return Ok(Found::new());
     };
 
-    let is_candidate = |topic: &String| {
-        topic.to_lowercase().contains("offset")
-            && !topic.starts_with("__")
-            && topic != config.offsets.position_topic()
-    };
+    let is_candidate = |topic: &String| may_have_offsets(topic, config);
     let search = |topics| search_topics(store, topics, &is_wanted);
     search_existing_topics(store, is_candidate, search).await
+}
+
+/// Returns whether [`search_other_topics`] passes over a topic that may not be read.
+pub(in crate::relay) async fn has_denied_topic(config: &Settings) -> Result<bool, BrokerError> {
+    let client = config.offsets_client(config.offsets.position_topic());
+    let Ok(store) = client.records() else {
+        return Ok(false);
+    };
+
+    let listing = store.partition_counts(READ_TIMEOUT).await?.into_keys();
+    let topics = Vec::from_iter(listing.filter(|topic| may_have_offsets(topic, config)));
+    Ok(!store.denied_topics(&topics, READ_TIMEOUT).await.is_empty())
+}
+
+fn may_have_offsets(topic: &str, config: &Settings) -> bool {
+    topic.to_lowercase().contains("offset")
+        && !topic.starts_with("__")
+        && topic != config.offsets.position_topic()
 }
 
 /// Repeats the search whenever one of its topics is deleted, which stalls a read and then fails it.

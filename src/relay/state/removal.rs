@@ -55,6 +55,8 @@ pub(in crate::relay) struct RecordQuery<'w> {
     pub(in crate::relay) is_store: bool,
     /// The keys that reveal the connector's other topics.
     pub(in crate::relay) revealing_keys: Vec<Value>,
+    /// The source partition of Debezium's offsets for the slot, which another connector name does not change.
+    pub(in crate::relay) partition: Option<Value>,
     /// The keys that Debezium would use too.
     pub(in crate::relay) offset_keys: Vec<Vec<u8>>,
     /// Returns whether such an offset is the connector's own trace of a slot.
@@ -94,6 +96,7 @@ impl TopicSearch {
         let wanted = RecordQuery {
             is_store: false,
             revealing_keys: Vec::new(),
+            partition: None,
             offset_keys: vec![guarantee.topic.key.clone()],
             is_trace_of_slot: &|_| false,
             select: &select,
@@ -119,10 +122,15 @@ impl TopicSearch {
             let keys = wanted.revealing_keys.clone();
             let is_wanted = move |key: &[u8]| {
                 let key: Value = serde_json::from_slice(key).unwrap_or_default();
-                keys.iter().any(|wanted| wanted.get(0) == key.get(0))
+                let has_same = |wanted: &Value, part: usize| wanted.get(part) == key.get(part);
+                keys.iter()
+                    .any(|wanted| has_same(wanted, 0) || has_same(wanted, 1))
             };
             match Box::pin(offsets::search_other_topics(settings, is_wanted)).await {
-                Ok(found) => formers.extend(found.into_iter().map(|(topic, _)| topic)),
+                Ok(found) => {
+                    formers.extend(found.into_iter().map(|(topic, _)| topic));
+                    has_searched = matches!(offsets::has_denied_topic(settings).await, Ok(false));
+                }
                 Err(error) => {
                     tracing::warn!("Cannot search the other offsets topics: {error}");
                     has_searched = false;
@@ -194,8 +202,12 @@ async fn read_topic(
     let values = records.clone().into_values();
     let mut keys = (wanted.select)(&values);
 
-    let present = wanted.offset_keys.iter();
-    let present = Vec::from_iter(present.filter(|key| values.contains_key(*key)));
+    let is_offset = |(key, value): &(&Vec<u8>, &Vec<u8>)| {
+        let parsed: Value = serde_json::from_slice(key).unwrap_or_default();
+        let has_partition = wanted.partition.iter().any(|it| parsed.get(1) == Some(it));
+        wanted.offset_keys.contains(key) || has_partition && !is_own_text(value)
+    };
+    let present = Vec::from_iter(values.iter().filter(is_offset).map(|(key, _)| key));
     if present.is_empty() {
         return Ok((keys, None));
     }

@@ -286,9 +286,13 @@ async fn former_slot_that_stays_fails_the_teardown() {
     .await;
     output.assert_exit(1, &[&format!("removed: replication slot {name}_2")]);
 
-    setup.set("slot.name", name);
-    apply(&setup, &["--discard-pending"]).assert_exit(0, &[]);
+    for slot in [name.clone(), format!("{name}_2")] {
+        setup.set("slot.name", &slot);
+        apply(&setup, &["--discard-pending"]).assert_exit(0, &[]);
+    }
     assert_eq!(database.slot_column("slot_name").await, None);
+    let comment = "SELECT obj_description(oid) FROM pg_publication";
+    assert_eq!(database.query_text(comment).await, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]

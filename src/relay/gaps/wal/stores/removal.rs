@@ -10,9 +10,6 @@ use crate::relay::offsets::{StoredOffsets, find_own_position};
 use crate::relay::state::removal::{RecordQuery, TopicSearch, own_position};
 use crate::source::postgres::{SlotSession, SourceError};
 
-/// Debezium Server stores its offsets under the name of its sink.
-const SERVER_NAME: &str = "kafka";
-
 impl State {
     pub(crate) fn owner(&self) -> Option<&ConnectorIdentity> {
         self.stored.owner.as_ref()
@@ -33,22 +30,19 @@ impl State {
     pub(crate) const fn has_position(&self) -> bool {
         self.stored.record.is_some()
     }
-
-    /// A position from another database system means nothing.
-    fn final_position_on(&self, system: &str) -> Option<Lsn> {
-        let record = self.stored.record.as_ref()?;
-        (record.is_last && record.reads.system == system).then_some(record.confirmed)
-    }
 }
 
 impl WalStore {
-    /// Returns the position of the last clean stop.
+    /// Returns the position of the last clean stop. One from another database system means nothing.
     pub(crate) async fn final_position(
         &self,
         database: &dyn SlotSession,
         state: &State,
     ) -> Result<Option<Lsn>, SourceError> {
-        Ok(state.final_position_on(&self.comments(database).await?.system))
+        let system = self.comments(database).await?.system;
+        let record = state.stored.record.as_ref();
+        let last = record.filter(|record| record.is_last && record.reads.system == system);
+        Ok(last.map(|record| record.confirmed))
     }
 
     /// Finds the records of these slots, the position of exactly-once delivery, and Debezium's offset.
@@ -96,14 +90,14 @@ impl WalStore {
         };
 
         let partition = json!({"server": config.topic_prefix});
-        let offset_keys = [config.name.as_str(), SERVER_NAME].map(|name| json!([name, partition]));
+        let offset_key = json!([config.name, partition]);
         let is_store = matches!(place, Place::Topic(_));
-        let was_killed = state.final_position_on(&comments.system).is_none();
+        let was_killed = self.final_position(database, state).await?.is_none();
         let revealing_keys = if is_store {
             vec![topic.state_key()]
         } else if was_killed && may_have_offset && !config.names_offsets_topic {
             // Without the worker's file, the name of its topic is only a default.
-            offset_keys.to_vec()
+            vec![offset_key.clone()]
         } else {
             Vec::new()
         };
@@ -111,7 +105,8 @@ impl WalStore {
         let wanted = RecordQuery {
             is_store,
             revealing_keys,
-            offset_keys: Vec::from(offset_keys.map(|key| key.to_string().into_bytes())),
+            partition: Some(partition),
+            offset_keys: vec![offset_key.to_string().into_bytes()],
             is_trace_of_slot: &is_trace_of_slot,
             select: &select,
         };
