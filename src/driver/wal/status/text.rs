@@ -156,6 +156,8 @@ impl SlotStatus {
             "outboxd is still reading the slot; stop the application's writes, stop outboxd (it delivers \
              in-flight events first), and check again"
                 .to_owned()
+        } else if !self.problems.is_empty() {
+            "the problem above has to be fixed first".to_owned()
         } else {
             format!(
                 "pending: {}; start outboxd and let it catch up",
