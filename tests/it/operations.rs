@@ -21,4 +21,4 @@ mod runbooks;
 mod scaling;
 mod several_connectors;
 mod shutdown;
-pub(crate) mod week;
+mod week;

@@ -81,6 +81,16 @@ pub fn skip_before_postgres(major: u32) -> bool {
     is_older
 }
 
+/// Like [`skip_before_postgres`], for a test that needs `pg_dump`, which only PostgreSQL 18 is installed with.
+#[must_use]
+pub fn skip_without_pg_dump() -> bool {
+    let is_missing = postgres_version() != 18;
+    if is_missing {
+        report_skip("requires PostgreSQL 18");
+    }
+    is_missing
+}
+
 /// Ends a test that cannot run on this machine. Each test has a process of its own.
 pub fn skip_test(reason: &str) -> ! {
     report_skip(reason);

@@ -244,7 +244,8 @@ impl<'c> FirstStart<'c> {
         } else {
             None
         };
-        let source = creation_options(self.config, role.as_ref(), &stream.tables);
+        let outboxes = awaited.map_or(stream.tables.as_slice(), |_| &[]);
+        let source = creation_options(self.config, role.as_ref(), outboxes);
 
         let found = facts.holding_slot.as_ref();
         let holding_slot = &mut self.holding_slot;

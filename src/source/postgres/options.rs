@@ -126,7 +126,8 @@ pub enum PublicationAutocreate {
     /// Never create or alter the publication. A missing publication is an error.
     Disabled,
     /// Create the publication for the tables that match the filters, and add missing tables until
-    /// the slot exists, and new or recreated outboxes afterwards. Unlike Debezium, never remove tables, as other consumers may need them.
+    /// the slot exists, and new or recreated outboxes afterwards. Unlike Debezium, never remove
+    /// tables, as other consumers may need them.
     Filtered,
     /// The default: create the publication for the tables matching the filters, or use an existing
     /// one unchanged. Debezium's default, `all_tables`, also leaves an existing one unchanged.

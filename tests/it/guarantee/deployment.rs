@@ -270,8 +270,10 @@ impl Deployment {
     async fn run_printed_fix(&self, message: &str) {
         if let Some(arguments) = find_between(message, "`outboxd skip ", "`") {
             run_as_printed(&format!("skip {arguments}")).assert_exit(0, &[]);
-        } else if let Some(arguments) = find_between(message, "position, run `outboxd ", "`") {
-            run_as_printed(arguments).assert_exit(0, &[]);
+        } else if let Some(arguments) = find_between(message, ", run `outboxd setup ", "`")
+            .filter(|arguments| arguments.ends_with("--resume"))
+        {
+            run_as_printed(&format!("setup {arguments}")).assert_exit(0, &[]);
         } else if let Some(call) = find_between(message, "run: SELECT ", ". ") {
             self.source.execute(&format!("SELECT {call}")).await;
         } else {

@@ -1,23 +1,20 @@
 //! Delivery continues after the outbox has been dropped and created again.
 
-use std::process::Command;
-
 use super::gap_matrix::comment;
 use super::holding_slot::{STRING_CONVERTER, insert_and_delete_sql, keys_until};
 use super::tenants::fixture::{Tenants, insert};
-use crate::operations::week::dumpable_version;
 use crate::support::database::{OUTBOX_DDL, TestDatabase};
 use crate::support::eventually;
 use crate::support::missing_events::wait_for_open_gap;
-use crate::support::outboxd::{CommandOutput, Setup};
-use crate::support::services::{DedicatedPostgres, Services, scratch_dir, skip_before_postgres};
+use crate::support::outboxd::Setup;
+use crate::support::services::{Services, scratch_dir, skip_before_postgres, skip_without_pg_dump};
 use crate::support::worker::{WorkerSetup, example_connector};
 
 const DROP: &str = "DROP SCHEMA t0 CASCADE;";
 
 /// Returns a connector with one outbox, which its role owns.
-async fn only_outbox(services: Services) -> Tenants {
-    let tenants = Tenants::create(services, 1).await;
+async fn only_outbox() -> Tenants {
+    let tenants = Tenants::create(Services::shared(), 1).await;
     let role = &tenants.database.name;
     tenants
         .run(&[format!("ALTER TABLE t0.outbox OWNER TO {role}")])
@@ -38,18 +35,9 @@ async fn assert_delivered(tenants: &Tenants, last: usize) {
     assert_eq!(tenants.delivered(0).await, Vec::from_iter(1..=last));
 }
 
-/// Runs one of PostgreSQL's client programs on the database.
-fn run_client(database: &TestDatabase, program: &str, arguments: &[&str]) {
-    let (port, name) = (database.services.pg_port, &database.name);
-    let url = format!("postgres://postgres:postgres@localhost:{port}/{name}");
-    let mut command = Command::new(program);
-    let output = command.args(["--dbname", &url]).args(arguments).output();
-    CommandOutput::from_output(output.expect(program)).assert_exit(0, &[]);
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn only_outbox_is_published_again_unless_it_was_removed() {
-    let tenants = only_outbox(Services::shared()).await;
+    let tenants = only_outbox().await;
     let database = &tenants.database;
     let mut outboxd = tenants.setup.start().await;
     let reset = [DROP.to_owned(), tenants.owned(0)];
@@ -86,8 +74,10 @@ async fn only_outbox_is_published_again_unless_it_was_removed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_and_copied_rows_are_not_sent_again() {
-    let postgres = DedicatedPostgres::start_version(dumpable_version(), &[]);
-    let tenants = only_outbox(Services::shared().with_postgres(&postgres)).await;
+    if skip_without_pg_dump() {
+        return;
+    }
+    let tenants = only_outbox().await;
     let database = &tenants.database;
     let mut outboxd = tenants.setup.start().await;
     write(&tenants, 1, 3).await;
@@ -96,15 +86,11 @@ async fn restored_and_copied_rows_are_not_sent_again() {
     let file = scratch_dir("dump").join("dump");
     let file = file.to_str().unwrap();
     let dump = ["--format=custom", "--no-publications", "--file", file];
-    run_client(database, "pg_dump", &dump);
-    run_client(database, "pg_restore", &["--clean", file]);
+    database.run_client("pg_dump", &dump).await;
+    database.run_client("pg_restore", &["--clean", file]).await;
     write(&tenants, 4, 4).await;
     assert_delivered(&tenants, 4).await;
     comment::wait_until_none_is_open(database).await;
-    if dumpable_version() < 15 {
-        // Its statistics cannot close the gap of the copies.
-        return;
-    }
 
     // Only one statement that writes several rows shows that these are copies.
     let role = &database.name;
@@ -147,7 +133,7 @@ async fn outbox_that_had_a_row_filter_is_not_published_again() {
     if skip_before_postgres(15) {
         return;
     }
-    let tenants = only_outbox(Services::shared()).await;
+    let tenants = only_outbox().await;
     let name = &tenants.database.name;
     let filter = format!("ALTER PUBLICATION {name} SET TABLE t0.outbox WHERE (id IS NOT NULL)");
     tenants.run(&[filter]).await;

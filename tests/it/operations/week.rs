@@ -47,7 +47,7 @@ fn migrations(site: &Site) -> Vec<String> {
 }
 
 /// Returns the newest version that the installed `pg_dump` can read.
-pub(crate) fn dumpable_version() -> u32 {
+fn dumpable_version() -> u32 {
     let output = Command::new("pg_dump").arg("--version").output();
     let text = CommandOutput::from_output(output.expect("run pg_dump")).stdout;
     let major = text

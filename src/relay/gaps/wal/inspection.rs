@@ -62,11 +62,18 @@ impl Gaps {
                     .any(|it| it.is_publishable && it.table == table.name)
         };
         let tables = stream.tables.iter().map(|outbox| &outbox.table);
-        let replacements = tables.filter(is_replacement).map(|table| table.id);
+        let replacements = Vec::from_iter(tables.filter(is_replacement).map(|table| table.id));
+        let has_new_outbox =
+            excluded.iter().filter(|it| it.is_publishable).count() > replacements.len();
         let log_end = stream.slot.as_ref().and_then(|slot| slot.server_lsn);
         let outboxes = &mut tracker.outboxes;
-        let replaced_at = outboxes.set_replacements(replacements, log_end.unwrap_or_default());
-        outboxes.backfill_after = if has_pending { Lsn::ZERO } else { replaced_at };
+        let replaced_at =
+            outboxes.set_replacements(replacements.into_iter(), log_end.unwrap_or_default());
+        outboxes.backfill_after = if has_pending || has_new_outbox {
+            Lsn::ZERO
+        } else {
+            replaced_at
+        };
 
         let known = [tracker.known_tables(), stored.known_tables()];
         excluded.extend(find_removed_tables(stream, self.source(), known));

@@ -182,7 +182,11 @@ impl Backfiller<'_> {
                 }
             }
             if gap.recreated.contains(&name.to_string()) {
-                let restored = reader.session().restored_rows(&table).await?;
+                // The rows of a connector's only outbox are audited even if they look restored.
+                let restored = match stream.tables.len() {
+                    1 => None,
+                    _ => reader.session().restored_rows(&table).await?,
+                };
                 let is_restored = restored.is_some();
                 if let Some(restored) = restored {
                     let rows = format!(
@@ -194,7 +198,7 @@ impl Backfiller<'_> {
                 }
 
                 // No check has seen the name unused, so the two tables may have existed side by side.
-                if known.contains(name) {
+                if known.contains(name) || stream.tables.len() == 1 {
                     let total = reader.count(&table, &selection).await?;
                     let originals = reader.session().original_rows(&table, is_restored);
                     selection.conditions.push(originals.await?);
@@ -202,7 +206,7 @@ impl Backfiller<'_> {
                     if copies > 0 {
                         has_copies = true;
                         tracing::warn!(
-                            "{name} has replaced a streamed table, and {} may have been copied from it. Such rows \
+                            "{name} has replaced a streamed table, and {} may have been copied or restored from it. Such rows \
                              are not sent, but audited in gap {}.",
                             quantity(copies, "row", "rows"),
                             gap.id

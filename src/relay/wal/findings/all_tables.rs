@@ -24,6 +24,7 @@ pub(crate) fn creation_options(
     let mut source = SourceOptions::clone(&config.source);
     if expects_debezium_default(config)
         && role.is_some_and(|role| role.superuser)
+        && !source.has_messages_only()
         && (source.tables.has_router() || outboxes.is_empty())
     {
         source.autocreate = PublicationAutocreate::AllTables;

@@ -51,7 +51,7 @@ impl AwaitedTable {
             None => {
                 let wanted = config.source.tables.expected_operations();
                 awaited.defers_publication = !wanted.is_inserts_only();
-                let source = creation_options(config, facts.role.as_ref(), &stream.tables);
+                let source = creation_options(config, facts.role.as_ref(), &[]);
                 source.autocreate == PublicationAutocreate::AllTables
                     || awaited.defers_publication && expects_debezium_default(config)
             }

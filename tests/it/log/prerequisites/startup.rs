@@ -124,9 +124,8 @@ async fn dropped_adopted_slot_is_reported_as_missing() {
     eventually("the slot is recorded as in use", async || {
         // Write events so that the slot advances past the creation of the publication.
         database.insert_event("CLM-1", "{}").await;
-        database
-            .query_text("SELECT obj_description(oid) FROM pg_publication")
-            .await
+        let sql = format!("SELECT 'marked' FROM pg_publication WHERE obj_description(oid) ~ 'outboxd slot={name}(;|$)'");
+        database.query_text(&sql).await
     })
     .await;
     assert_eq!(outboxd.stop().await, 0);

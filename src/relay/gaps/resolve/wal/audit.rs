@@ -101,6 +101,7 @@ impl GapAudit {
         let source = &config.source;
         let database = Database::connect(source).await?;
         let mut outboxes = database.stream_facts(source).await?.tables;
+        let is_only_outbox = outboxes.len() == 1;
         if gap.has_only_new_tables {
             outboxes.retain(|outbox| gap.covers(&outbox.table.name));
         }
@@ -159,7 +160,11 @@ impl GapAudit {
             // The broker has acknowledged every row that still existed.
             rows.tables.clear();
         }
-        may_be_older |= !omit_restored(&database, &mut rows, &gap).await?;
+        may_be_older |= if is_only_outbox {
+            !gap.recreated.is_empty() && !rows.tables.is_empty()
+        } else {
+            !omit_restored(&database, &mut rows, &gap).await?
+        };
         let unread_skip = exclude_skipped(&mut rows, &skipped, limits).await?;
         let omitted_rows = match stream.zip(limits) {
             Some((stream, limits)) => {

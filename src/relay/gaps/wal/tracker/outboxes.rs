@@ -294,7 +294,8 @@ impl Tracker {
                 && unstreamed
                     .get(&it.table)
                     .is_some_and(|it| it.is_recreated());
-            let has_failed = !it.is_publishable || failures >= Some(&MAX_FAILURES);
+            // A recreated outbox waits for its predecessor's events, which may be blocked.
+            let has_failed = !it.is_publishable || failures >= Some(&MAX_FAILURES) || is_restoring;
             has_failed && !(is_restoring && may_wait) || is_listed(it)
         };
         let excluded: Vec<&Exclusion> = exclusions.iter().filter(is_lasting).collect();
