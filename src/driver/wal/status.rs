@@ -174,6 +174,8 @@ struct SlotStatus {
     /// Whether the role can store gaps.
     gaps_stored: bool,
     #[serde(skip)]
+    is_store_unavailable: bool,
+    #[serde(skip)]
     upgrade_note: Option<String>,
     #[serde(skip)]
     wanted_operations: Operations,
@@ -266,6 +268,7 @@ impl SlotStatus {
             unverified,
             causes,
             gaps_stored: gap_list.is_stored,
+            is_store_unavailable: state.is_unavailable(),
             wanted_operations: config.source.wanted_operations(&facts.stream.tables),
             upgrade_note: state.stored.upgrade_note(&config.source.slot),
             backlog: SourceBacklog {

@@ -1,9 +1,9 @@
 //! The manual's recipes for a database that is built from a dump.
 
-use super::holding_slot::slots;
+use super::holding_slot::{keys_until, slots};
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
-use crate::support::missing_events::{delivered_keys, open_gaps, wait_until_gaps_close};
+use crate::support::missing_events::{open_gaps, wait_until_gaps_close};
 use crate::support::outboxd::Setup;
 use crate::support::services::{Services, scratch_dir, skip_without_pg_dump};
 
@@ -58,15 +58,7 @@ async fn resume(copy: &TestDatabase, setup: &mut Setup) {
 
 async fn assert_only_new_event_is_sent(copy: &TestDatabase) {
     copy.insert_event("new", "{}").await;
-    let confirmed = format!(
-        "SELECT confirmed_flush_lsn >= '{}' FROM pg_replication_slots WHERE database = current_database()",
-        copy.wal_end().await
-    );
-    eventually("the event is confirmed", async || {
-        (copy.query_text(&confirmed).await.as_deref() == Some("t")).then_some(())
-    })
-    .await;
-    assert_eq!(delivered_keys(copy), ["new"]);
+    assert_eq!(keys_until(copy, "new").await, ["new"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

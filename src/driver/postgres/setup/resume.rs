@@ -108,7 +108,17 @@ fn describe_refusal(refusal: ResumeRefusal, survey: &Survey) -> CommandError {
         (None, ResumeRefusal::NoPublication) => {
             format!("publication {} does not exist", source.publication)
         }
-        (None, ResumeRefusal::NotLost) => format!("{name} is not a lost slot of this database"),
+        (None, ResumeRefusal::NotLost) => {
+            let reasons = survey
+                .slot_findings()
+                .into_iter()
+                .map(|finding| finding.what);
+            let reasons = Vec::from_iter(reasons).join(" ");
+            format!(
+                "{name} is not a lost slot of this database ({})",
+                reasons.trim_end_matches('.')
+            )
+        }
         (None, ResumeRefusal::LeftToRun) => {
             format!("the next start of outboxd creates replication slot {name} itself")
         }

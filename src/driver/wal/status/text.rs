@@ -97,6 +97,7 @@ impl SlotStatus {
         match (self.gaps.len(), self.gaps_stored) {
             (count, true) if expected > 0 => format!("{count}, and {expected} at the next start"),
             (count, true) => count.to_string(),
+            (_, false) if self.is_store_unavailable => "unknown".to_owned(),
             (_, false) => "unknown: gaps are not stored (see outboxd check)".to_owned(),
         }
     }
