@@ -14,8 +14,8 @@ use secrecy::SecretString;
 
 use self::conversion::SlotConversion;
 use self::polled::PollSetupState;
-use self::statements::{PASSWORD_PLACEHOLDER, RowFacts, plan_steps};
-use self::step::{SetupStep, StepKind};
+use self::statements::{PASSWORD_PLACEHOLDER, plan_steps};
+use self::step::{RowFacts, SetupStep, StepKind};
 use crate::config::PostgresSettings;
 use crate::driver::setup::{admit, check_new_table, sql_comment};
 use crate::driver::{CommandError, Output, SetupRequest};

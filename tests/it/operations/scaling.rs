@@ -51,7 +51,8 @@ async fn partition_recipe_delivers_each_event_once_in_key_order() {
         .replace("localhost:9092", &services.kafka)
         .replace("claims", name);
     let (start, recipe) = page.split_once("## Scaling").expect("the section");
-    let ([connector, _], [table]) = (blocks(start, "properties"), blocks(recipe, "sql"));
+    let (introduction, _) = start.split_once("\n## ").expect("a section");
+    let ([connector], [table]) = (blocks(introduction, "properties"), blocks(recipe, "sql"));
     let [commands] = blocks(recipe, "sh");
     let (set_up, files) = commands.split_once("outboxd run ").expect("the command");
     let topic = format!("{name}.claim.events");

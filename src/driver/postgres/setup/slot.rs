@@ -6,8 +6,7 @@
 
 use postgres_protocol::escape::escape_literal;
 
-use super::statements::RowFacts;
-use super::step::{SetupStep, StepKind, as_owner, extract_statement, notice, step};
+use super::step::{RowFacts, SetupStep, StepKind, as_owner, extract_statement, notice, step};
 use crate::config::PostgresSettings;
 use crate::model::TableName;
 use crate::relay::check_older_rows;

@@ -6,7 +6,7 @@ use postgres_protocol::escape::escape_identifier;
 
 use super::slot;
 use super::step::{
-    SetupStep, StepKind, as_owner, extract_statement, is_superuser, step, table_step,
+    RowFacts, SetupStep, StepKind, as_owner, extract_statement, is_superuser, step, table_step,
 };
 use crate::config::PostgresSettings;
 use crate::driver::setup::{ColumnTypes, event_columns};
@@ -25,18 +25,6 @@ pub(super) const ROLE_SQL: &str = include_str!("../../../../sql/role.sql");
 
 /// Placeholder for the role's password, which psql replaces with a literal.
 pub(super) const PASSWORD_PLACEHOLDER: &str = ":'password'";
-
-/// Facts about the rows of the existing outbox tables, and about the connector's state.
-#[derive(Debug, Default)]
-pub(super) struct RowFacts {
-    /// Whether `run` has begun a first start, or its snapshot is due and may have rows to send.
-    pub(super) is_snapshot_due: bool,
-    /// The tables from which the connector's role can already delete, if cleanup is configured.
-    pub(super) deletable: Vec<TableName>,
-    /// Whether the connector has a store for its state without a new publication.
-    pub(super) has_store: bool,
-    pub(super) is_marked: bool,
-}
 
 /// Returns the setup steps in execution order.
 ///

@@ -4,6 +4,18 @@ use crate::config::PostgresSettings;
 use crate::model::TableName;
 use crate::source::postgres::{Facts, as_publication_owner_sql};
 
+/// Facts about the rows of the existing outbox tables, and about the connector's state.
+#[derive(Debug, Default)]
+pub(super) struct RowFacts {
+    /// Whether `run` has begun a first start, or its snapshot is due and may have rows to send.
+    pub(super) is_snapshot_due: bool,
+    /// The tables from which the connector's role can already delete, if cleanup is configured.
+    pub(super) deletable: Vec<TableName>,
+    /// Whether the connector has a store for its state without a new publication.
+    pub(super) has_store: bool,
+    pub(super) is_marked: bool,
+}
+
 /// A database object or privilege that a connector requires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct SetupStep {
