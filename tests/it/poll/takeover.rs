@@ -1,6 +1,7 @@
 //! Recovery from a publisher or a connection that is frozen but still open.
 
 use super::mapping::{MappedTable, Shape, sent};
+use crate::support::eventually;
 use crate::support::proxy::{Fault, Proxy};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -11,7 +12,19 @@ async fn standby_replaces_a_frozen_publisher() {
     let standby_setup = table.another_setup();
     let mut second = standby_setup.spawn();
     second.wait_for_cause("standby").await;
-    first.signal("STOP");
+    first.freeze().await;
+    // A read that is under way could still return the next row, which would be sent twice.
+    let active = "SELECT max(pid)::text FROM pg_stat_activity
+                  WHERE datname = current_database() AND state = 'active' AND pid <> pg_backend_pid()";
+    eventually("no read is under way", async || {
+        table
+            .database
+            .query_text(active)
+            .await
+            .is_none()
+            .then_some(())
+    })
+    .await;
     table.insert("a1").await;
     table.wait_until("a1", "status = 'SENT'").await;
 

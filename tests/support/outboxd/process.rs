@@ -151,6 +151,21 @@ impl Outboxd {
         send_signal(&self.pid().to_string(), name);
     }
 
+    /// Sends SIGSTOP, and waits until every thread has stopped, which can take a while on a busy machine.
+    pub async fn freeze(&self) {
+        self.signal("STOP");
+        let directory = format!("/proc/{}/task", self.pid());
+        eventually("every thread has stopped", async || {
+            let mut threads = std::fs::read_dir(&directory).ok()?.flatten();
+            let is_stopped = threads.all(|thread| {
+                let status = std::fs::read_to_string(thread.path().join("status"));
+                status.is_ok_and(|status| status.contains("State:\tT"))
+            });
+            is_stopped.then_some(())
+        })
+        .await;
+    }
+
     /// Sends `PUT /connectors/test/ACTION` and asserts that the request is accepted.
     pub async fn send_control(&self, action: &str) {
         let path = format!("/connectors/test/{action}");
