@@ -2,7 +2,7 @@
 
 mod details;
 
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
 pub(crate) use details::{Details, Field, Remark, TableFields};
 
@@ -68,14 +68,6 @@ pub(super) fn causes_of<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> 
     let errors = findings.into_iter().map(std::slice::from_ref);
     let errors = errors.filter_map(PreflightError::from_findings);
     errors.map(|error| error.cause()).collect()
-}
-
-/// Serializes findings as a list of their single-line forms.
-pub(super) fn serialize_findings<S: Serializer>(
-    findings: &[Finding],
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(findings.iter().map(Finding::to_string))
 }
 
 /// Says who reads a change log.

@@ -5,7 +5,7 @@ mod text;
 use serde::Serialize;
 
 use crate::config::PostgresSettings;
-use crate::driver::status::{SourceBacklog, Summary, UpgradeCheck, causes_of, serialize_findings};
+use crate::driver::status::{Remark, SourceBacklog, Summary, UpgradeCheck, causes_of};
 use crate::driver::{CommandError, Output};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, GapView, OldestEvent, Operations, SlotView};
@@ -110,7 +110,7 @@ async fn fetch_status(
         .causes
         .extend(omitted.iter().filter_map(|finding| finding.cause));
     let warnings = omitted.iter().chain(&unchecked);
-    status.warnings = warnings.cloned().collect();
+    status.warnings = warnings.map(Remark::from).collect();
     Ok(status)
 }
 
@@ -157,14 +157,10 @@ struct SlotStatus {
     /// `server_version_num`.
     server_version: i32,
     /// Problems with the slot.
-    #[serde(serialize_with = "serialize_findings")]
-    problems: Vec<Finding>,
+    problems: Vec<Remark>,
     /// What could not be checked. It does not affect the exit code.
-    #[serde(
-        skip_serializing_if = "Vec::is_empty",
-        serialize_with = "serialize_findings"
-    )]
-    warnings: Vec<Finding>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<Remark>,
     /// The open gaps that are stored.
     gaps: Vec<GapView>,
     /// The periods that the next start will audit. Unless routine, they are also in `problems`.
@@ -261,7 +257,7 @@ impl SlotStatus {
                 && !slot.active
                 && nothing_pending,
             server_version: version,
-            problems,
+            problems: problems.into_iter().map(Remark::Finding).collect(),
             gaps,
             warnings: Vec::new(),
             expected_gaps: Vec::new(),
@@ -283,8 +279,10 @@ impl SlotStatus {
         for gap in &expected {
             let finding = gap.finding();
             self.causes.extend(finding.cause);
-            self.problems.extend((!gap.is_routine()).then_some(finding));
-            self.ready_for_upgrade &= gap.is_routine();
+            if !gap.is_routine() {
+                self.problems.push(Remark::Finding(finding));
+                self.ready_for_upgrade = false;
+            }
         }
         self.expected_gaps = expected;
     }
@@ -308,7 +306,7 @@ impl SlotStatus {
             self.backlog.is_in_snapshot = true;
         } else if let Some(finding) = survey.holding_finding() {
             self.causes.extend(finding.cause);
-            self.problems.push(finding);
+            self.problems.push(Remark::Finding(finding));
         }
 
         self.holding_slot = Some(HoldingSlotStatus {

@@ -157,7 +157,7 @@ impl WalSurvey<'_> {
             (false, _) if state.is_writable() => Record::Missing,
             (false, _) => Record::NoStore,
             (true, Some(position)) => Record::StoppedAt(position),
-            (true, None) if state.has_position() => Record::Killed,
+            (true, None) if state.stored.has_position() => Record::Killed,
             (true, None) => Record::NeverRead,
         })
     }

@@ -28,7 +28,7 @@ mod unrouted;
 mod warning_log;
 mod younger_slot;
 
-pub(crate) use all_tables::{creation_options, expects_debezium_default};
+pub(crate) use all_tables::creation_options;
 pub(crate) use alteration::replica_identity_sql;
 pub(crate) use awaited_table::AwaitedTable;
 pub(super) use copied_database::is_copied_database;

@@ -8,9 +8,10 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::failover::apply_failover;
-use super::findings::{AwaitedTable, creation_options, expects_debezium_default};
+use super::findings::{AwaitedTable, creation_options};
 use super::holding_slot::HoldingSlot;
 use super::partition_topics::check_partition_topics;
+use super::survey::Survey;
 use super::table_wait::TableWait;
 use crate::config::PostgresSettings;
 use crate::model::{Cause, Lsn, MAX_LISTED_NAMES, Problem, UnsentReason, Xid, quantity};
@@ -20,8 +21,8 @@ use crate::relay::gaps::wal::{Gaps, Stored};
 use crate::relay::stop::Stop;
 use crate::source::advisory::Advisory;
 use crate::source::postgres::{
-    FirstStartFacts, OutboxFacts, PublicationAutocreate, SlotReader, SlotSession, SnapshotMode,
-    SourceError, SourceOptions, StreamFacts, ignore_deferrable_error,
+    OutboxFacts, PublicationAutocreate, SlotReader, SlotSession, SnapshotMode, SourceError,
+    SourceOptions, StreamFacts, ignore_deferrable_error,
 };
 use crate::source::report_during;
 
@@ -104,13 +105,13 @@ impl<'c> FirstStart<'c> {
     pub(super) async fn wait_for_table(
         &mut self,
         session: &dyn SlotSession,
-        stream: &StreamFacts,
-        stored: &Stored,
-        facts: &FirstStartFacts,
+        survey: &Survey,
         awaited: &AwaitedTable,
     ) -> Result<(), Failure> {
         if awaited.defers_publication {
-            let wait = self.table_wait.wait_without_position(session, facts);
+            let wait = self
+                .table_wait
+                .wait_without_position(session, &survey.related);
             return Ok(wait.await?);
         }
 
@@ -120,10 +121,7 @@ impl<'c> FirstStart<'c> {
         let lock_waits = session.lock_waits(source).await?;
 
         let secure_position = async {
-            if let Some(held) = self
-                .prepare(session, stream, stored, facts, Some(awaited))
-                .await?
-            {
+            if let Some(held) = self.prepare(session, survey, Some(awaited)).await? {
                 return Ok(held);
             }
 
@@ -148,15 +146,13 @@ impl<'c> FirstStart<'c> {
     pub(super) async fn run(
         &mut self,
         session: Box<dyn SlotSession>,
-        stream: &StreamFacts,
-        stored: &Stored,
-        facts: &FirstStartFacts,
+        survey: &Survey,
     ) -> Result<Option<PendingSnapshot>, Failure> {
         let config = self.config;
         let report_blocker = blocker_reporter(&config.source, self.status);
         let lock_waits = session.lock_waits(&config.source).await?;
 
-        let set_up = self.set_up(session, stream, stored, facts);
+        let set_up = self.set_up(session, survey);
         let outcome = report_during(lock_waits, report_blocker, set_up).await;
         self.status.set_starting();
         outcome
@@ -165,12 +161,11 @@ impl<'c> FirstStart<'c> {
     async fn set_up(
         &mut self,
         session: Box<dyn SlotSession>,
-        stream: &StreamFacts,
-        stored: &Stored,
-        facts: &FirstStartFacts,
+        survey: &Survey,
     ) -> Result<Option<PendingSnapshot>, Failure> {
         let config = self.config;
         let source = &config.source;
+        let (stream, related) = (&survey.facts.stream, &survey.related);
         let counted = count_existing_rows(&*session, &stream.tables).await;
         let counted = counted.or_log("the number of existing rows")?;
         let (count, total) =
@@ -186,16 +181,16 @@ impl<'c> FirstStart<'c> {
         }
 
         // An earlier attempt has secured the position, but stored nothing.
-        let is_unrecorded = facts.holding_slot.is_some() && !self.holding_slot.has_note();
+        let is_unrecorded = related.holding_slot.is_some() && !self.holding_slot.has_note();
         if awaited_since.is_some() && is_unrecorded {
             self.gaps.on_late_publication(&*session).await?;
         }
-        let held = self.prepare(&*session, stream, stored, facts, None).await?;
+        let held = self.prepare(&*session, survey, None).await?;
 
         if let Some(held) = held
             && self
                 .table_wait
-                .precedes_outboxes(&*session, stream, facts, held)
+                .precedes_outboxes(&*session, stream, related, held)
                 .await?
         {
             self.create_slot(&*session, Some(held), None).await?;
@@ -234,20 +229,14 @@ impl<'c> FirstStart<'c> {
     async fn prepare(
         &mut self,
         session: &dyn SlotSession,
-        stream: &StreamFacts,
-        stored: &Stored,
-        facts: &FirstStartFacts,
+        survey: &Survey,
         awaited: Option<&AwaitedTable>,
     ) -> Result<Option<Lsn>, SourceError> {
-        let role = if stream.publication.is_none() && expects_debezium_default(self.config) {
-            session.facts(&self.config.source).await?.role
-        } else {
-            None
-        };
+        let (stream, stored) = (&survey.facts.stream, &survey.stored);
         let outboxes = awaited.map_or(stream.tables.as_slice(), |_| &[]);
-        let source = creation_options(self.config, role.as_ref(), outboxes);
+        let source = creation_options(self.config, survey.facts.role.as_ref(), outboxes);
 
-        let found = facts.holding_slot.as_ref();
+        let found = survey.related.holding_slot.as_ref();
         let holding_slot = &mut self.holding_slot;
         let held = holding_slot
             .resume(session, stream, stored, found, awaited.is_none())

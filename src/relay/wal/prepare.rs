@@ -90,9 +90,6 @@ impl WalPreflight<'_, '_> {
         let (survey, findings, pending_snapshot) = loop {
             let (survey, outcome, warnings) = Box::pin(self.follow_plan(&*database)).await?;
             let findings = self.report(&survey, outcome, warnings, has_waited_for_slot)?;
-            let Survey {
-                stored, related, ..
-            } = &survey;
             let stream = &survey.facts.stream;
 
             match outcome {
@@ -105,7 +102,7 @@ impl WalPreflight<'_, '_> {
                 Outcome::AwaitTable => {
                     if let Some(awaited) = &survey.awaited {
                         self.first_start
-                            .wait_for_table(&*database, stream, stored, related, awaited)
+                            .wait_for_table(&*database, &survey, awaited)
                             .await?;
                     }
                 }
@@ -123,10 +120,7 @@ impl WalPreflight<'_, '_> {
                     }
                 }
                 Outcome::FirstStart => {
-                    let pending = self
-                        .first_start
-                        .run(database, stream, stored, related)
-                        .await?;
+                    let pending = self.first_start.run(database, &survey).await?;
                     if pending.is_none() {
                         gaps.on_slot_created();
                         let database = gaps.servers().connect(options, Some(&server)).await?;

@@ -66,7 +66,7 @@ impl SlotStatus {
 
     fn remarks(&self) -> Vec<Remark> {
         // A problem such as a lost slot has to be fixed before a gap is repaired.
-        let mut remarks = Vec::from_iter(self.problems.iter().map(Remark::from));
+        let mut remarks = self.problems.clone();
         remarks.extend(self.gaps.iter().chain(&self.unverified).map(Remark::from));
 
         let periods = self.expected_gaps.iter().filter(|gap| gap.is_routine());
@@ -75,7 +75,7 @@ impl SlotStatus {
         let holding_slot = self.holding_slot.as_ref();
         let awaited = holding_slot.and_then(|slot| slot.awaited_table.clone());
         remarks.extend(awaited.map(|detail| Remark::Prose(Severity::Warning, detail)));
-        remarks.extend(self.warnings.iter().map(Remark::from));
+        remarks.extend(self.warnings.iter().cloned());
         remarks
     }
 

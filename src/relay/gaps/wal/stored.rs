@@ -200,6 +200,7 @@ impl Stored {
         stored
     }
 
+    /// Returns whether a relay has recorded a position of the slot.
     pub(crate) const fn has_position(&self) -> bool {
         self.record.is_some()
     }

@@ -8,7 +8,7 @@ use crate::model::registered_name;
 use crate::source::postgres::{OutboxFacts, PublicationAutocreate, RoleFacts, SourceOptions};
 
 /// Returns whether the connector was registered without a mode, as it would be with Debezium.
-pub(crate) fn expects_debezium_default(config: &PostgresSettings) -> bool {
+pub(super) fn expects_debezium_default(config: &PostgresSettings) -> bool {
     config.source.autocreate == PublicationAutocreate::Unsaid
         && registered_name(&config.file).is_some()
 }

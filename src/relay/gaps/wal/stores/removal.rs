@@ -25,11 +25,6 @@ impl State {
         let names = self.stored.gaps.continues.iter();
         Vec::from_iter(names.filter_map(|name| SlotName::new(name.as_str()).ok()))
     }
-
-    /// Returns whether a relay has recorded a position of the slot.
-    pub(crate) const fn has_position(&self) -> bool {
-        self.stored.record.is_some()
-    }
 }
 
 impl WalStore {
@@ -61,7 +56,7 @@ impl WalStore {
             || guarantee.is_some()
             || matches!(place, Place::StatePublication(_));
         let may_have_offset =
-            state.has_position() && matches!(config.offsets, OffsetStore::Topic(_));
+            state.stored.has_position() && matches!(config.offsets, OffsetStore::Topic(_));
         if !may_have_records && !may_have_offset {
             return Ok(TopicSearch::default());
         }
