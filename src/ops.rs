@@ -34,6 +34,7 @@ mod reports;
 mod runbooks;
 mod skips;
 mod slot_watch;
+mod snapshot_progress;
 mod standing;
 mod status_summary;
 #[cfg(test)]
@@ -69,7 +70,8 @@ pub(crate) use blockers::BlockerView;
 pub(crate) use freshness::Freshness;
 pub(crate) use progress::AttemptStage;
 pub(crate) use reports::{ConnectorReport, Involvement, ReportedState};
-pub(crate) use skips::{SKIP_TIMEOUT, SkipOrder, SkipRefusal};
+pub(crate) use skips::{SKIP_TIMEOUT, SkipOrder, SkipRefusal, SkippedRow};
+pub(crate) use snapshot_progress::SnapshotProgress;
 pub(crate) use standing::Standing;
 pub(crate) use verdict::ProblemView;
 pub(crate) use worker_status::WorkerStatus;

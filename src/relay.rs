@@ -35,6 +35,7 @@ mod skip_records;
 mod state;
 mod stop;
 mod supervisor;
+pub(crate) mod unsent_rows;
 pub(crate) mod wal;
 
 pub use crate::compat::error::{RelayError, RunError};

@@ -16,6 +16,7 @@ use crate::config::Connector;
 use crate::driver::{self, CommandError, Output as _, Remark};
 use crate::model::finding::Severity;
 use crate::model::{Cause, Fix};
+use crate::relay::unsent_rows::count_snapshot_rows;
 use crate::spelling::spell;
 use progress::Progress;
 
@@ -67,6 +68,14 @@ impl StatusArgs {
             let text = "Exactly-once delivery is unavailable, so events are delivered at least once; run outboxd check FILE for the reason.";
             let remark = Remark::Prose(Severity::Warning, text.to_owned());
             summary.details.remarks.push(remark);
+        }
+
+        match verdict.activity.as_ref().and_then(|it| it.snapshot) {
+            Some(snapshot) => summary.add_unsent_rows(snapshot.pending()),
+            None if summary.backlog.is_snapshot_due => {
+                summary.add_unsent_rows(count_snapshot_rows(&driver.stored_events()).await);
+            }
+            None => {}
         }
 
         verdict.update_lateness(summary.backlog.oldest);

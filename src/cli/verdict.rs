@@ -23,6 +23,7 @@ use crate::model::{
     BacklogTrend, Blocker, Cause, Fix, OldestEvent, Problem, ProblemSeverity, SlotName, format_age,
     shell_word,
 };
+use crate::ops::SnapshotProgress;
 use crate::ops::{BlockerView, ConnectorInfo, ProblemView, Runbook};
 use crate::spelling::spell;
 
@@ -83,6 +84,8 @@ struct ConnectorOverview {
     blockers: Vec<BlockerView>,
     #[serde(default)]
     state: String,
+    #[serde(default)]
+    snapshot_running: bool,
     other_replica: Option<String>,
 }
 
@@ -95,6 +98,7 @@ pub(super) struct InstanceActivity {
     is_ready: bool,
     state_label: String,
     pub(super) snapshot_running: bool,
+    pub(super) snapshot: Option<SnapshotProgress>,
     pub(super) delay_seconds: Option<f64>,
     pub(super) backlog_trend: Option<BacklogTrend>,
     pub(super) events: u64,
@@ -200,7 +204,9 @@ impl CommandVerdict {
         }
         Self {
             blockers,
-            is_reading: !is_standby && matches!(connector.state.as_str(), "streaming" | "degraded"),
+            is_reading: !is_standby
+                && (connector.snapshot_running
+                    || matches!(connector.state.as_str(), "streaming" | "degraded")),
             is_stopped: false,
             activity: InstanceActivity::find(body, &own.name).filter(|_| !is_standby),
             reported,

@@ -3,11 +3,13 @@
 mod details;
 
 use serde::Serialize;
+use serde_json::Value;
 
 pub(crate) use details::{Details, Field, Remark, TableFields};
 
 use super::CommandError;
 use crate::model::finding::Finding;
+use crate::model::quantity;
 use crate::model::{Cause, OldestEvent};
 use crate::ops::BlockerView;
 use crate::relay::PreflightError;
@@ -15,7 +17,7 @@ use crate::relay::PreflightError;
 /// A connector's status, ready to print.
 pub(crate) struct Summary {
     pub(crate) details: Details,
-    pub(crate) json: serde_json::Value,
+    pub(crate) json: Value,
     /// The causes of the problems that `details` describes.
     pub(crate) causes: Vec<Cause>,
     /// The blockers that the database itself shows.
@@ -34,6 +36,8 @@ pub(crate) struct SourceBacklog {
     pub(crate) has_reader: Option<bool>,
     /// Whether that instance is sending its snapshot.
     pub(crate) is_in_snapshot: bool,
+    /// Whether a snapshot has begun and is unfinished, whether or not it is running.
+    pub(crate) is_snapshot_due: bool,
 }
 
 /// The result of `--for-upgrade`.
@@ -60,6 +64,39 @@ impl Summary {
             is_healthy,
             upgrade,
         })
+    }
+
+    /// Adds the rows that a snapshot has yet to send, or an unknown number, to the log's pending events.
+    pub(crate) fn add_unsent_rows(&mut self, rows: Option<u64>) {
+        let Some(json) = self.json.as_object_mut() else {
+            return;
+        };
+        let in_log = json.get("pending_events").and_then(Value::as_u64);
+        let is_exact = json.get("pending_events_more") == Some(&Value::Bool(false));
+        let has_more = rows.is_none() || in_log.is_none() || !is_exact;
+        let events = in_log.unwrap_or_default() + rows.unwrap_or_default();
+
+        json.insert("pending_events".to_owned(), events.into());
+        json.insert("pending_events_more".to_owned(), has_more.into());
+        if let Some(reason) = json.get_mut("pending_events_unknown") {
+            *reason = Value::Null;
+        }
+
+        let bound = if has_more { " or more" } else { "" };
+        let rows = rows.map_or("the existing rows".to_owned(), |rows| {
+            quantity(rows, "existing row", "existing rows")
+        });
+        let events = quantity(events, "event", "events");
+        let field = Field::new("pending", format!("{events}{bound}, including {rows}"));
+        match self
+            .details
+            .fields
+            .iter_mut()
+            .find(|it| it.name == field.name)
+        {
+            Some(own) => *own = field,
+            None => self.details.fields.push(field),
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// A checksum of the values from which a row's record is built. It is stored with a skip, so its
 /// definition must not change between releases.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct RowChecksum {
     pub(crate) crc32: u32,
     /// The size of the values, which tells an audit whether it can afford to read the row.

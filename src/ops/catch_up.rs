@@ -138,7 +138,8 @@ impl ConnectorStatus {
         let decimals = usize::from(events_per_second < 1.0);
         let progress = format!("{total}, now {events_per_second:.decimals$}/s");
         if state == BacklogState::Snapshot {
-            return Some(format!("Snapshot: {progress}."));
+            let rows = self.snapshot_progress().map(|rows| format!("; {rows}"));
+            return Some(format!("Snapshot: {progress}{}.", rows.unwrap_or_default()));
         }
 
         let delay = self.oldest_event(now).delay();

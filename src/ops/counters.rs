@@ -3,6 +3,9 @@
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
+
+use super::SnapshotProgress;
 use super::metrics::DebeziumSample;
 use super::trend::Totals;
 use crate::model::{ConfirmedLsn, Lsn};
@@ -25,6 +28,7 @@ pub(super) struct ActivityCounters {
     in_flight_bytes: AtomicUsize,
     confirmed: AtomicU64,
     is_snapshot_running: AtomicBool,
+    pub(super) snapshot_progress: Mutex<Option<SnapshotProgress>>,
 }
 
 impl ActivityCounters {

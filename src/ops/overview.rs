@@ -5,6 +5,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde::Serialize;
 
+use super::SnapshotProgress;
 use super::health::ConnectorHealthState;
 use super::interruptions::InterruptionSummary;
 use super::metrics::TableBacklog;
@@ -111,6 +112,8 @@ pub(super) struct Overview {
     /// Null if unknown, or if the delay is short.
     backlog_trend: Option<BacklogTrend>,
     snapshot_running: bool,
+    /// Null unless existing rows are being sent, also those of a new outbox.
+    snapshot: Option<SnapshotProgress>,
     events: u64,
     topics: Vec<TopicOverview>,
     further_topics: usize,
@@ -301,6 +304,7 @@ impl ConnectorStatus {
             delay_seconds: delay.as_ref().map(Duration::as_secs_f64),
             backlog_trend: self.backlog_trend(),
             snapshot_running: self.counters().is_snapshot_running(),
+            snapshot: self.snapshot_progress(),
             events: self.counters().events(),
             topics: topics
                 .into_iter()

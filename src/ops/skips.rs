@@ -4,6 +4,7 @@
 //! its gaps, and the operator gets an answer. An order that nobody waits for is void, so none can apply
 //! to a later event.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -65,6 +66,16 @@ pub(crate) struct Skips {
     /// The orders that a log's loop has carried out, and that have yet to be stored.
     unstored: Mutex<Vec<SkipOrder>>,
     on_unstored: Notify,
+    /// The rows that a snapshot leaves out, also if it begins again.
+    rows: Mutex<HashSet<SkippedRow>>,
+}
+
+/// A skipped event's row. The checksum tells it from a corrected row, and from another with its ID.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(crate) struct SkippedRow {
+    pub(crate) id: String,
+    pub(crate) table: String,
+    pub(crate) checksum: RowChecksum,
 }
 
 impl Skips {
@@ -79,7 +90,17 @@ impl Skips {
         requested.take_if(|order| !order.answer.is_closed() && is_wanted(&order.event))
     }
 
-    pub(crate) fn store_later(&self, order: SkipOrder) {
+    pub(crate) fn add_row(&self, row: SkippedRow) {
+        self.rows.lock().insert(row);
+    }
+
+    /// Returns whether a row has been skipped. It is identified only if any has.
+    pub(crate) fn has_row(&self, identify: impl FnOnce() -> Option<SkippedRow>) -> bool {
+        let rows = self.rows.lock();
+        !rows.is_empty() && identify().is_some_and(|row| rows.contains(&row))
+    }
+
+    fn store_later(&self, order: SkipOrder) {
         self.unstored.lock().push(order);
         self.on_unstored.notify_one();
     }
@@ -124,6 +145,19 @@ impl ConnectorStatus {
             .ok()
             .and_then(Result::ok);
         result.unwrap_or(Err(SkipRefusal::Unconfirmed))
+    }
+
+    /// Completes an order that has been carried out in a log or its snapshot, and has it stored.
+    pub(crate) fn finish_skip(&self, order: SkipOrder) {
+        self.record_skip(&order);
+        if let Some(checksum) = order.checksum {
+            self.skips().add_row(SkippedRow {
+                id: order.event.id.clone(),
+                table: order.event.table.clone(),
+                checksum,
+            });
+        }
+        self.skips().store_later(order);
     }
 
     /// Counts and logs an order that has been carried out (rule R18).

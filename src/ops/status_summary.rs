@@ -136,7 +136,9 @@ impl ConnectorStatus {
                     .to_owned(),
             );
         }
-        if self.counters().is_snapshot_running() {
+        if let Some(progress) = self.snapshot_progress() {
+            remarks.push(format!("Existing rows are being sent first: {progress}."));
+        } else if self.counters().is_snapshot_running() {
             remarks
                 .push("The table's existing rows are being sent first (snapshot.mode).".to_owned());
         }

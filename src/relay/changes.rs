@@ -55,6 +55,7 @@ pub(super) use lifecycle::ChangeRelay;
 pub(crate) use peek::peek_pending_changes;
 pub(super) use preflight::ChangePreflight;
 pub(crate) use preflight::{check_changes, diagnose};
+pub(super) use skip::store_row_skip;
 pub(crate) use skip::{ChangeSkipError, ChangeSkipRequest, skip_changes, skip_obstacle};
 pub(crate) use status::ChangeStatus;
 pub(crate) use traces::ChangeTraces;

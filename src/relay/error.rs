@@ -285,13 +285,9 @@ impl Failure {
         }
     }
 
-    /// Returns whether a retry would only resend snapshot rows and fail again.
-    pub(super) fn aborts_snapshot(&self) -> bool {
-        match self {
-            Self::Snapshot { .. } => true,
-            Self::Event(error) => error.at == EventLocation::Snapshot,
-            _ => false,
-        }
+    /// Returns whether a row of a snapshot is at fault. Like a streamed event, it is no failure to start.
+    pub(super) fn is_snapshot_blocker(&self) -> bool {
+        matches!(self, Self::Event(error) if error.at == EventLocation::Snapshot)
     }
 
     /// Returns whether one of the in-flight records can never be sent.

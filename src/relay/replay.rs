@@ -18,7 +18,6 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 pub use selection::Selection;
-pub(super) use selection::sole_timestamp_column;
 
 use crate::config::{PoisonPolicy, PollConfig, PostgresSettings, Settings};
 use crate::model::{KeySource, Operations, TableName, TopicName, TypeOid};
@@ -26,7 +25,9 @@ use crate::ops;
 use crate::relay::changes::ChangeConfig;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::{EventError, EventLocation, Failure};
-use crate::relay::event::scan::{RowFilter, RowScan, ScanProgress, ScanSender};
+use crate::relay::event::scan::{
+    RejectedRows, RowFilter, RowScan, ScanActivity, ScanProgress, ScanSender,
+};
 use crate::relay::event::translation::build_translator;
 use crate::relay::event::{ChangeReader, EventSender, OwnedRecord, RecordComparison};
 use crate::relay::run_id::new_run_id;
@@ -295,11 +296,11 @@ impl Replay {
             config.delivery,
         );
         let rows = rows.filter(self.filter.as_deref()).without_locks();
-        let scan_sender = ScanSender::new(sender, EventLocation::Replay, None);
+        let activity = ScanActivity::default();
+        let rejected = RejectedRows::Report(on_rejected);
+        let scan_sender = ScanSender::new(sender, rejected, None, &activity);
         let mut on_progress = |current: ScanProgress| progress(current.rows_acknowledged);
-        let result = scan_sender
-            .send_all(rows, &mut on_progress, Some(on_rejected))
-            .await;
+        let result = scan_sender.send_all(rows, &mut on_progress).await;
         let unsent = delivery.unsent_count();
         delivery.close().await;
         result.map(|()| unsent)

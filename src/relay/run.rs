@@ -86,7 +86,10 @@ async fn read_changes(
     process_mode: ProcessMode,
 ) -> Result<(), RunFailure> {
     let ledger = relay.ledger();
-    let store = async |skipped| ledger.store_skip(&skipped).await;
+    let store = async |skipped| {
+        ledger.store_skip(&skipped).await;
+        Ok(())
+    };
     let run = Box::pin(supervise(relay, process_mode));
     store_skips_during(run, context.status, store)
         .await

@@ -196,7 +196,8 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
         status.record_problem(error.class(), &problem);
         // The process is about to exit, so it must not look like one that waits for a fix.
         let is_permanent = matches!(error.class(), ErrorClass::Fatal | ErrorClass::Poison);
-        if is_permanent && exits_if_never_started && !relay.has_started() {
+        let has_started = relay.has_started() || error.is_snapshot_blocker();
+        if is_permanent && exits_if_never_started && !has_started {
             return Err(RunFailure::Preflight(error));
         }
 
@@ -215,7 +216,8 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
                 retries.report_interruption(&problem, delay, R::RESUME_POINT);
                 delay
             }
-            ErrorClass::Fatal | ErrorClass::Poison if error.aborts_snapshot() => {
+            // A retry would only send the same rows, and fail again.
+            ErrorClass::Fatal if matches!(error, Failure::Snapshot { .. }) => {
                 return Err(RunFailure::Preflight(error));
             }
             ErrorClass::Fatal | ErrorClass::Poison if config.on_fatal == OnFatal::Exit => {

@@ -17,7 +17,7 @@
 //!   brokers at another address.
 //! - `first_start` creates the publication and the slot. Until the slot exists, `holding_slot` keeps
 //!   the position, while `table_wait` waits for an outbox and `snapshot` sends its rows.
-//! - `claim_watch` ends a snapshot that another instance may have taken over.
+//! - `stored_rows` reads the rows of a snapshot or a backfill without blocking the application.
 //! - `recovery_slot` holds a new position if the slot is lost, and `failover` protects copied slots.
 //! - `former_slots` and `former_publication` handle a changed `slot.name` or `publication.name`.
 //! - `unread_slot` recognises a slot that another tool has created for the connector.
@@ -41,7 +41,6 @@
 
 mod adopt;
 mod backfill;
-mod claim_watch;
 mod cluster;
 mod conversion;
 mod coverage;
@@ -74,6 +73,7 @@ mod slot_guard;
 mod snapshot;
 mod standby;
 mod standby_lag;
+mod stored_rows;
 mod survey;
 mod table_wait;
 mod unread_slot;
@@ -96,4 +96,5 @@ pub(crate) use skip_state::SkipChoice;
 pub use skip_state::SkipRequest;
 pub(crate) use slot_guard::find_slot_owner;
 pub(crate) use standby_lag::check_standby_lag;
+pub(crate) use stored_rows::check_existing_rows;
 pub(crate) use survey::Survey;

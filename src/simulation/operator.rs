@@ -25,6 +25,15 @@ impl Scenario {
             if fastrand::u8(..4) == 0 {
                 self.skip_live(|_| true).await;
             }
+            // Only a running instance knows which stored row it has stopped at.
+            if self.world.options.has_snapshot {
+                let oracle = || self.world.oracle();
+                let is_poison = |id: &str| {
+                    let event = oracle().find(id);
+                    event.is_some_and(|event| oracle().is_poison(event))
+                };
+                self.skip_live(is_poison).await;
+            }
             // An open gap would keep cleanup from ever running again.
             if self.world.options.has_cleanup() && self.database.is_drained() {
                 self.close_gaps().await;
@@ -99,10 +108,7 @@ impl Scenario {
             else {
                 continue;
             };
-            let mut pending = self.database.pending().into_iter();
-            let Some(event) =
-                pending.find(|event| self.world.oracle().row(*event).id == blocker.id)
-            else {
+            let Some(event) = self.world.oracle().find(&blocker.id) else {
                 continue;
             };
 

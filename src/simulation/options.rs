@@ -247,7 +247,6 @@ impl Options {
         }
 
         config.source.tables = self.selection(self.listing);
-        config.source.snapshot_order = vec!["id".to_owned()];
         if !self.has_snapshot {
             config.source.snapshot = SnapshotMode::NoData;
         }

@@ -128,10 +128,6 @@ fn can_occur(fault: Fault, options: Options) -> bool {
             options.source == Source::Wal
         }
         Fault::NewTableList => options.source == Source::Wal || options.tables > 1,
-        // Without dead letters, only the deletion of a poison row lets a snapshot complete.
-        Fault::OversizedEvent | Fault::UnroutableEvent => {
-            options.has_dead_letters || !options.has_snapshot
-        }
         _ => fault.kind() != Kind::Consequence,
     }
 }

@@ -1,6 +1,7 @@
 //! Outbox tables and their rows, independent of the database.
 
 mod catalog;
+mod creation_time;
 mod fetch_size;
 mod ordered_batch;
 mod reader;

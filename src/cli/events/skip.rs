@@ -19,6 +19,7 @@ use crate::config::Connector;
 use crate::driver::{self, SkipTarget};
 use crate::model::Blocker;
 use crate::ops::{SKIP_TIMEOUT, SkipRefusal};
+use crate::relay::unsent_rows::RowSkip;
 
 /// The event or transaction to skip.
 #[derive(Debug, Args)]
@@ -71,11 +72,11 @@ impl SkipArgs {
 
         // A position can name a later event with the same id.
         let id = match (&self.target.events[..], &self.lsn) {
-            ([id], None) => Some(id),
+            ([id], None) => Some(id.clone()),
             _ => None,
         };
         let mut other_replica = None;
-        if let Some(id) = id {
+        if let Some(id) = &id {
             let verdict = self.instance.ask(&config, &self.sources);
             if let Some(exit) = self.skip_in_instance(&config, id, &verdict) {
                 return exit;
@@ -93,6 +94,20 @@ impl SkipArgs {
             let stop = stop_on_ctrl_c(&config);
             let status = new_monitor().connector(connector_info(&config));
             let driver = driver::select(&config);
+            if let Some(id) = &id {
+                let row = RowSkip {
+                    id,
+                    table: target.table.as_deref(),
+                    reason: &target.reason,
+                };
+                if row.store(&driver.stored_events(), &stop, &status).await? {
+                    print_line(&format_args!(
+                        "Skipped event {id}. From now on, the snapshot of the existing rows leaves it out."
+                    ));
+                    return Ok(Exit::Clean);
+                }
+            }
+
             print_line(&driver.skip(target, &stop, &status).await?);
             Ok(Exit::Clean)
         });

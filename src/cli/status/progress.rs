@@ -76,13 +76,16 @@ impl Progress {
             Some(value) => Field::new(name, value),
             None => Field::minor(name, "unknown"),
         };
+        let mut fields = vec![
+            from_instance("delivering", self.describe_delivery().map(str::to_owned)),
+            Field::new("delay", self.describe_delay()),
+            from_instance("rate", rate),
+            from_instance("last event", instance.map(describe_last_event)),
+        ];
+        let snapshot = instance.and_then(|active| active.snapshot);
+        fields.extend(snapshot.map(|rows| Field::new("existing rows", rows.to_string())));
         Details {
-            fields: vec![
-                from_instance("delivering", self.describe_delivery().map(str::to_owned)),
-                Field::new("delay", self.describe_delay()),
-                from_instance("rate", rate),
-                from_instance("last event", instance.map(describe_last_event)),
-            ],
+            fields,
             ..Details::default()
         }
     }
@@ -119,6 +122,7 @@ impl Progress {
         json!({
             "delivering": self.is_delivering(),
             "in_snapshot": self.source.is_in_snapshot,
+            "snapshot": instance.and_then(|active| active.snapshot),
             "late": (delay.is_some() || self.source.is_in_snapshot).then_some(self.is_late()),
             "delay_seconds": delay.as_ref().map(Duration::as_secs_f64),
             "backlog_trend": instance.and_then(|active| active.backlog_trend),
@@ -164,6 +168,7 @@ mod tests {
                 oldest,
                 has_reader,
                 is_in_snapshot: false,
+                is_snapshot_due: false,
             };
             let progress = Progress::new(source, None);
             assert_eq!(progress.describe_unread_events().is_some(), is_reported);

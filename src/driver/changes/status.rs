@@ -26,7 +26,7 @@ struct LogStatus {
     pending_events: Option<u64>,
     /// Whether `pending_events` is only a lower bound.
     pending_events_more: bool,
-    /// Whether the rows in the tables are still to be sent, in addition to `pending_events`.
+    /// Whether the rows in the tables are still to be sent.
     snapshot_pending: bool,
     problems: Vec<String>,
     #[serde(flatten)]
@@ -96,6 +96,7 @@ fn to_summary(state: &ChangeStatus, log: LogDetails) -> Result<Summary, CommandE
         oldest: state.oldest,
         has_reader: state.is_claimed,
         is_in_snapshot: state.is_claimed == Some(true) && state.is_snapshot_due,
+        is_snapshot_due: state.is_snapshot_due && state.position.is_some(),
     };
     Summary::new(
         &status,

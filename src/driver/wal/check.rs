@@ -13,7 +13,8 @@ use crate::relay::findings::TopicSample;
 use crate::relay::wal::findings::conversion::{unconverted_finding, unconverted_slot};
 use crate::relay::wal::findings::{cannot_tell, existing_rows_warning};
 use crate::relay::wal::{
-    Convertibility, Survey, check_standby_lag, decode_external_slot, external_slot_finding,
+    Convertibility, Survey, check_existing_rows, check_standby_lag, decode_external_slot,
+    external_slot_finding,
 };
 use crate::relay::{
     ExpectedGap, Failure, GapForecast, GapList, WalStore, check_older_rows, inspect_server,
@@ -185,12 +186,18 @@ async fn check_preexisting_rows(
     if facts.stream.slot.is_some() || source.snapshot == SnapshotMode::NoData {
         return findings;
     }
+
+    let mut with_rows = Vec::new();
     for outbox in outboxes_with_data(database, facts).await {
         // If the table cannot be read, the missing privilege has already been reported.
         if let Ok(true) = database.has_rows(&outbox.table).await {
             findings.push(existing_rows_warning(&outbox.table.name));
+            with_rows.push(outbox);
         }
     }
+
+    let needs = check_existing_rows(database, config, &with_rows).await;
+    findings.extend(or_unknown(needs, "the snapshot needs temporary space"));
     findings
 }
 

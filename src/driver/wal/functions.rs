@@ -57,6 +57,7 @@ const FUNCTIONS: &[(&str, Option<i16>, Need)] = &[
         None,
         Need::FirstStartWithSnapshot,
     ),
+    ("pg_relation_filenode", None, Need::FirstStartWithSnapshot),
     ("pg_relation_size", None, Need::FirstStartWithSnapshot),
     (
         "pg_create_logical_replication_slot",

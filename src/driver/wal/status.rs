@@ -14,7 +14,9 @@ use crate::relay::wal::{Outcome, Survey, check_standby_lag};
 use crate::relay::{ExpectedGap, GapForecast, GapList, WalStore, inspect_server};
 use crate::source::advisory::Advisory;
 use crate::source::postgres::findings::diagnose_login;
-use crate::source::postgres::{Database, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError};
+use crate::source::postgres::{
+    Database, Pending, ServerFacts, SlotFacts, SlotHolder, SnapshotMode, SourceError,
+};
 
 pub(super) async fn summarize(
     config: &PostgresSettings,
@@ -271,6 +273,7 @@ impl SlotStatus {
                 oldest,
                 has_reader: Some(slot.active),
                 is_in_snapshot: false,
+                is_snapshot_due: false,
             },
         }
     }
@@ -297,6 +300,8 @@ impl SlotStatus {
             return;
         };
         let awaited = survey.awaited.as_ref().filter(|_| !holding_slot.is_lost());
+        let sends_rows = survey.config().source.snapshot != SnapshotMode::NoData;
+        self.backlog.is_snapshot_due = sends_rows && !self.exists && awaited.is_none();
 
         if awaited.is_some() {
             self.causes.push(Cause::TableAwaited);

@@ -116,6 +116,7 @@ metrics! {
             /// A restarted snapshot counts them again.
             snapshot_rows = counter("outboxd_snapshot_rows_total", Unit::Count, "Rows that predate the slot and were enqueued by a snapshot");
             snapshot_running = gauge("outboxd_snapshot_running", Unit::Count, "1 while a snapshot is in progress");
+            snapshot_pending_rows = gauge("outboxd_snapshot_pending_rows", Unit::Count, "Existing rows that a running snapshot, also that of a new outbox, has yet to deliver");
             exactly_once = gauge("outboxd_exactly_once", Unit::Count, "1 once the connector has started to deliver exactly once");
             kafka_transactions = counter("outboxd_kafka_transactions_total", Unit::Count, "Kafka transactions committed for exactly-once delivery");
         }

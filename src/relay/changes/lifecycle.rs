@@ -142,6 +142,13 @@ impl<'c> Relay<'c> for ChangeRelay<'c> {
             () = stop.requested() => return Ok(()),
         };
 
+        if let Some(row) = self.skip.as_ref().and_then(|skip| skip.row.as_ref()) {
+            self.writer
+                .ledger
+                .change(|record| record.gaps.add_skip(row));
+            self.writer.start_storing_gaps(&mut *session).await?.await?;
+        }
+
         // A gap is passed by now, and another instance may have passed the events to skip.
         if self.skip.as_ref().is_some_and(|skip| skip.ends_by(&start)) {
             self.progress = Some(Progress::new(start));

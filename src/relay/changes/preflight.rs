@@ -163,7 +163,7 @@ impl<'c> ChangePreflight<'c> {
         start.after_snapshot().or_else(|| Some(start.clone()))
     }
 
-    pub(super) fn is_snapshot_due(&self) -> bool {
+    pub(in crate::relay) fn is_snapshot_due(&self) -> bool {
         let start = self.start.as_ref();
         start.is_some_and(|it| it.after_snapshot().is_some())
     }

@@ -94,6 +94,8 @@ struct Target {
 pub(super) struct ChangeSkip {
     /// The events in log order.
     targets: Vec<Target>,
+    /// A row that a snapshot is to leave out.
+    pub(super) row: Option<Skipped>,
     /// The first obstacle to pass, with a period that includes the later ones of its kind.
     stretch: Option<Obstacle>,
     /// The gap that stands for them, once they are being passed.
@@ -230,6 +232,37 @@ pub(crate) async fn skip_changes(
     match skip.targets.iter().find(|target| !target.is_skipped) {
         Some(target) => Err(ChangeSkipError::Passed(format!("event {}", target.id))),
         None => Ok(skip.targets.len()),
+    }
+}
+
+/// Stores the skip of a row that a snapshot or a backfill has yet to send.
+pub(in crate::relay) async fn store_row_skip(
+    config: &dyn ChangeConfig,
+    stop: &Stop,
+    status: &ConnectorStatus,
+    row: Skipped,
+) -> Result<(), RunFailure> {
+    let refuse = |message: &str| RunFailure::Preflight(Failure::Unusable(message.to_owned()));
+    let is_claimed = async {
+        let session = config.change_source().connect().await?;
+        session.is_claimed().await
+    };
+    // An instance keeps its claim while it waits for such a row.
+    if is_claimed.await.unwrap_or(false) {
+        return Err(refuse(
+            "nothing was skipped, because an instance is sending the existing rows; repeat the command with its \
+             address in --http, or stop it first",
+        ));
+    }
+
+    let skip = ChangeSkip {
+        row: Some(row),
+        ..ChangeSkip::default()
+    };
+    match Box::pin(skip.run(config, stop, status)).await {
+        Ok(_) => Ok(()),
+        Err(ChangeSkipError::Run(error)) => Err(error),
+        Err(error) => Err(refuse(&error.to_string())),
     }
 }
 

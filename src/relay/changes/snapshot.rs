@@ -7,11 +7,11 @@
 use super::planner::{ChangePlanner, to_failure};
 use crate::model::quantity;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
-use crate::relay::error::{EventLocation, Failure};
-use crate::relay::event::EventSender;
-use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
+use crate::relay::error::Failure;
+use crate::relay::event::scan::{RowScan, ScanActivity, SnapshotSender};
 use crate::relay::gaps::ledger::Gap;
 use crate::relay::supervisor::RunContext;
+use crate::source::advisory::Advisory;
 use crate::source::changes::{ChangeContext, ChangeSource, SnapshotRows, SourcePosition};
 use crate::source::table::{RowSelection, Table};
 
@@ -46,6 +46,19 @@ impl SnapshotTables {
         RowScan::new(&*self.rows, outboxes, planner.settings.delivery)
     }
 
+    /// Returns the number of rows, unless the server refuses to count them.
+    async fn count(&self) -> Result<Option<u64>, Failure> {
+        let mut total = 0;
+        for (table, selection) in &self.outboxes {
+            let count = self.rows.count(table, selection).await;
+            match count.or_log("the number of existing rows")? {
+                Some(count) => total += count,
+                None => return Ok(None),
+            }
+        }
+        Ok(Some(total))
+    }
+
     async fn wait_for_commits(&mut self) -> Result<(), Failure> {
         for (table, _) in &self.outboxes {
             while !self.rows.wait_for_commits(table).await? {}
@@ -74,9 +87,11 @@ pub(super) async fn send(
 
     let open = Box::pin(async {
         let mut snapshot = SnapshotTables::open(source, Some(position), backfill, planner).await?;
-        snapshot.wait_for_commits().await.map(|()| snapshot)
+        snapshot.wait_for_commits().await?;
+        let total = snapshot.count().await?;
+        Ok::<_, Failure>((snapshot, total))
     });
-    let snapshot = tokio::select! {
+    let (snapshot, total) = tokio::select! {
         biased;
         () = stop.requested() => return Err(Failure::Overdue),
         snapshot = status.alive_during(open) => snapshot?,
@@ -85,30 +100,22 @@ pub(super) async fn send(
     status.set_snapshot_running(true);
 
     let rows = snapshot.scan(planner);
-    let sender = EventSender {
+    let sender = SnapshotSender {
+        config,
         delivery,
         translator: &mut planner.translator,
-        poison: &config.poison,
-        status,
         waiter: BrokerWait {
             health: &mut DeliveryHealth::new(status, None),
             stop,
             status,
         },
+        position: None,
+        initial: None,
     };
+    let activity = ScanActivity::default();
+    sender.send(rows, total, &activity).await?;
 
-    let mut rows_read = 0;
-    let mut on_progress = |progress: ScanProgress| {
-        let earlier = std::mem::replace(&mut rows_read, progress.rows_read);
-        status
-            .metrics()
-            .snapshot_rows
-            .increment(rows_read - earlier);
-    };
-    let sender = ScanSender::new(sender, EventLocation::Snapshot, None);
-    sender.send_all(rows, &mut on_progress, None).await?;
-
-    let rows = quantity(rows_read, "row", "rows");
+    let rows = quantity(activity.rows_acknowledged(), "row", "rows");
     tracing::info!("Snapshot: {rows} sent and acknowledged.");
     Ok(())
 }

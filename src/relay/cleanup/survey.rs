@@ -9,7 +9,6 @@ use crate::model::{Column, Relation, TypeOid};
 use crate::ops::TableMetrics;
 use crate::relay::audit::{CLOCK_SKEW_MS, TIME_ZONE_MS};
 use crate::relay::error::Failure;
-use crate::relay::replay::sole_timestamp_column;
 use crate::source::postgres::{OutboxFacts, SlotSession};
 use crate::translate::EventTranslator;
 
@@ -159,7 +158,7 @@ impl<'a> CleanupSurveyor<'a> {
         let (outbox, id) = (&table.outbox, table.outbox.table.id);
         let event_time = self.task.config.router.timestamp_column.clone();
         let is_creation_time = event_time.is_none();
-        let time_column = event_time.or_else(|| sole_timestamp_column(outbox));
+        let time_column = event_time.or_else(|| outbox.sole_timestamp_column());
         let started_at = unix_millis(clock::wall_time());
         let route_column = match &table.route {
             Route::Column(name) => name.as_str(),

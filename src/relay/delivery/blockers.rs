@@ -30,7 +30,7 @@ struct NamedEvent {
     id: InlineText,
     outbox: Arc<Outbox>,
     location: EventLocation,
-    /// Present for a row in a log, whose skip is stored with it.
+    /// Present for a row in a log or its snapshot, whose skip is stored with it.
     checksum: Option<RowChecksum>,
 }
 
@@ -65,16 +65,18 @@ impl Delivery {
         event: &Event<'_>,
         location: EventLocation,
     ) {
-        let is_in_log = location.is_in_log();
+        let is_skippable = location.is_skippable();
         let can_block =
-            location == EventLocation::Table || (is_in_log && self.sink().can_drop_records());
+            location == EventLocation::Table || (is_skippable && self.sink().can_drop_records());
 
         let identity = can_block.then(|| translator.identify(event)).flatten();
         self.blockers.next = identity.map(|(id, outbox)| NamedEvent {
             id: id.as_str().into(),
             outbox: self.blockers.share(outbox),
             location,
-            checksum: is_in_log.then(|| translator.row_checksum(event)).flatten(),
+            checksum: is_skippable
+                .then(|| translator.row_checksum(event))
+                .flatten(),
         });
     }
 
@@ -127,9 +129,9 @@ impl Delivery {
         dropping.take_if(|(sequence, _)| is_done(*sequence));
         skipped.retain(|(row, _)| confirmed <= row.transaction.commit);
 
-        // Only an event from a log is dropped here. A polled row is discarded in its table instead.
+        // A polled row is not dropped here, but discarded in its table.
         if let Some((sequence, event)) = in_flight.front()
-            && event.location.is_in_log()
+            && event.location.is_skippable()
             && Some(*sequence) == oldest
             && let Some(mut order) = self
                 .status
@@ -145,7 +147,7 @@ impl Delivery {
     /// Completes the skip once the sink has dropped the record.
     pub(super) fn on_dropped(&mut self) {
         if let Some((_, order)) = self.blockers.dropping.take() {
-            self.finish_skip(order);
+            self.status.finish_skip(order);
         }
     }
 
@@ -165,15 +167,10 @@ impl Delivery {
             order.checksum = translator.row_checksum(event);
             self.isolation.end_blockage();
             self.blockers.skipped.push((row, order.event.clone()));
-            self.finish_skip(order);
+            self.status.finish_skip(order);
         }
 
         let mut skipped = self.blockers.skipped.iter();
         skipped.any(|(position, blocker)| *position == row && is_current(blocker))
-    }
-
-    fn finish_skip(&self, order: SkipOrder) {
-        self.status.record_skip(&order);
-        self.status.skips().store_later(order);
     }
 }

@@ -41,7 +41,9 @@ impl Failure {
     pub(in crate::relay) fn to_problem(&self) -> Problem {
         let problem = Problem::new(self.cause(), ErrorChain(self).to_string());
         match self {
-            Self::Event(error) if error.at.is_in_log() => problem.with_blocker(error.to_blocker()),
+            Self::Event(error) if error.at.is_skippable() => {
+                problem.with_blocker(error.to_blocker())
+            }
             _ => problem,
         }
     }

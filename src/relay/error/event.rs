@@ -70,6 +70,11 @@ impl EventLocation {
         !matches!(self, Self::Table | Self::Snapshot | Self::Replay)
     }
 
+    /// Returns whether the event holds up a log, so that only `outboxd skip` gives it up.
+    pub(crate) const fn is_skippable(self) -> bool {
+        self.is_in_log() || matches!(self, Self::Snapshot)
+    }
+
     /// Returns the location of a streamed event.
     pub(crate) fn from_position(position: Position) -> Self {
         match position.is_in_transaction() {
@@ -89,9 +94,10 @@ impl EventLocation {
             Self::Transaction(lsn) | Self::Message(lsn) => format!(
                 "fix the cause, or skip the event with `outboxd skip FILE --lsn {lsn} {arguments}`"
             ),
-            Self::Snapshot => {
-                "fix the cause, or delete the row to give up its event, then restart".to_owned()
-            }
+            Self::Snapshot => format!(
+                "fix the cause, skip the event with `outboxd skip FILE {arguments}`, or correct the row \
+                 and restart the connector"
+            ),
             Self::Replay => "fix the cause, or select different events".to_owned(),
             Self::Table => format!(
                 "fix the cause, or discard the row with `outboxd dead discard FILE {arguments}`"

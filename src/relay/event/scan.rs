@@ -2,10 +2,12 @@
 
 mod markers;
 mod send;
+mod snapshot;
 
 use std::vec;
 
-pub(in crate::relay) use send::{ScanProgress, ScanSender};
+pub(in crate::relay) use send::{RejectedRows, ScanActivity, ScanProgress, ScanSender};
+pub(in crate::relay) use snapshot::SnapshotSender;
 
 use super::event_from_row;
 use crate::config::DeliveryOptions;

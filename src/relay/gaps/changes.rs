@@ -50,20 +50,27 @@ struct State {
     stored: LedgerRecord,
     /// Whether a read loop is running, which will store a change.
     is_reading: bool,
+    /// Whether a snapshot is running, which does so too. No gap is audited meanwhile.
+    is_in_snapshot: bool,
 }
 
 impl State {
     fn is_stored(&self) -> bool {
         self.record == self.stored
     }
+
+    fn is_about_to_be_stored(&self) -> bool {
+        !self.is_stored() && (self.is_reading || self.is_in_snapshot)
+    }
 }
 
-/// The sign of a running read loop.
+/// The sign of a running read loop or snapshot.
 pub(in crate::relay) struct ReadingGuard(ChangeLedger);
 
 impl Drop for ReadingGuard {
     fn drop(&mut self) {
-        self.0.modify(|state| state.is_reading = false);
+        self.0
+            .modify(|state| (state.is_reading, state.is_in_snapshot) = (false, false));
     }
 }
 
@@ -103,20 +110,29 @@ impl ChangeLedger {
         }
 
         let result = self.change(|record| change(&mut record.gaps));
-        let is_stored = || self.0.state.lock().is_stored();
-        let mut changes = self.0.changes.subscribe();
-        let wait = changes.wait_for(|()| is_stored() || !self.is_reading());
-        let _ = timeout(STORE_TIMEOUT, wait).await;
+        self.wait_until_stored().await;
         Ok(result)
     }
 
     /// Adds a skip, and waits until it is stored, unless that must be left to the next attempt.
-    pub(in crate::relay) async fn store_skip(&self, skipped: &Skipped) -> Result<(), Failure> {
+    pub(in crate::relay) async fn store_skip(&self, skipped: &Skipped) {
         self.change(|record| record.gaps.add_skip(skipped));
-        if self.is_reading() {
-            self.update(|_| ()).await?;
-        }
-        Ok(())
+        self.wait_until_stored().await;
+    }
+
+    async fn wait_until_stored(&self) {
+        let wait = self.wait_for(|state| !state.is_about_to_be_stored());
+        let _ = timeout(STORE_TIMEOUT, wait).await;
+    }
+
+    /// Waits until the store lacks a change. Cancel-safe.
+    pub(in crate::relay) async fn wait_for_unstored(&self) {
+        self.wait_for(|state| !state.is_stored()).await;
+    }
+
+    async fn wait_for(&self, condition: impl Fn(&State) -> bool) {
+        let mut changes = self.0.changes.subscribe();
+        let _ = changes.wait_for(|()| condition(&self.0.state.lock())).await;
     }
 
     /// See [`LedgerRecord::on_table`].
@@ -191,6 +207,11 @@ impl ChangeLedger {
 
     pub(in crate::relay) fn start_reading(&self) -> ReadingGuard {
         self.modify(|state| state.is_reading = true);
+        ReadingGuard(self.clone())
+    }
+
+    pub(in crate::relay) fn start_snapshot(&self) -> ReadingGuard {
+        self.modify(|state| state.is_in_snapshot = true);
         ReadingGuard(self.clone())
     }
 

@@ -19,6 +19,7 @@ pub(crate) use signatures::{MIXED_ROUTING, routing_hash, selection_hash};
 
 use crate::config::Settings;
 use crate::model::{GapView, RowChecksum, TableName, Xid};
+use crate::ops::{ConnectorStatus, SkippedRow};
 
 /// The number of open gaps of one kind beyond which the last one is extended, to keep the ledger small.
 pub(crate) const MAX_GAPS: usize = 8;
@@ -37,7 +38,7 @@ pub(crate) struct GapLedger {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) unverified: Option<Gap>,
     pub(crate) dismissed: Vec<Dismissal>,
-    /// What `outboxd skip` has passed most recently. Audits leave it out.
+    /// What `outboxd skip` has passed most recently. Audits and snapshots leave it out.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) skipped: Vec<Skipped>,
 }
@@ -95,6 +96,20 @@ impl Skipped {
 }
 
 impl GapLedger {
+    /// Makes the connector's snapshots leave out the rows of the stored skips.
+    pub(crate) fn recall_skips(&self, status: &ConnectorStatus) {
+        let to_row = |skipped: &Skipped| {
+            Some(SkippedRow {
+                id: skipped.event.clone()?,
+                table: skipped.table.clone()?,
+                checksum: skipped.checksum?,
+            })
+        };
+        for row in self.skipped.iter().filter_map(to_row) {
+            status.skips().add_row(row);
+        }
+    }
+
     /// Returns the replacement for a ledger that cannot be parsed, and so may have had gaps.
     pub(crate) fn damaged(cause: &str) -> Self {
         let gap = Gap {

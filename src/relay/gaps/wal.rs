@@ -131,7 +131,7 @@ impl Gaps {
         &self.0.store
     }
 
-    fn source(&self) -> &SourceOptions {
+    pub(in crate::relay) fn source(&self) -> &SourceOptions {
         &self.0.config.source
     }
 

@@ -1,6 +1,6 @@
 //! Finds events to replay in the tables behind a change log.
 
-use super::selection::{SelectionColumns, sole_timestamp_column};
+use super::selection::SelectionColumns;
 use super::{Replay, SelectedRows, Selection};
 use crate::config::Settings;
 use crate::relay::changes::ChangeConfig;
@@ -63,7 +63,7 @@ async fn select_rows(
     let time_column = selection.time_column.as_deref();
     let time_column = time_column.or(config.router.timestamp_column.as_deref());
     let time_column = time_column.or(order.as_ref().and_then(|it| it.created_column.as_deref()));
-    let fallback = sole_timestamp_column(&outbox);
+    let fallback = outbox.sole_timestamp_column();
     let time_column = time_column.or(fallback.as_deref());
     let table = &outbox.table.name;
     let order_by = match (&order, time_column) {

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use super::selection::{SelectionColumns, sole_timestamp_column};
+use super::selection::SelectionColumns;
 use super::{Replay, SelectedRows, Selection, StoredEvents};
 use crate::config::PostgresSettings;
 use crate::model::key_id;
 use crate::relay::error::Failure;
 use crate::relay::event::{ChangeReader, translation};
 use crate::relay::wal::partition_topics::check_partition_topics;
-use crate::relay::wal::row_order::{RowOrder, describe_guesses};
+use crate::relay::wal::row_order::{RowOrder, describe_guesses, time_column};
 use crate::source::poll::interface::PollSource;
 use crate::source::postgres::{Database, PublicationFacts, RowReader};
 use crate::source::table::{OutboxFacts, RowSelection};
@@ -80,13 +80,8 @@ fn select_rows(
         None => (&router.id_column, &router.key_column),
     };
 
-    let configured_column = filter.time_column.as_ref().or(router
-        .timestamp_column
-        .as_ref()
-        .filter(|_| unrouted.is_none()));
-    let time_column = configured_column
-        .cloned()
-        .or_else(|| sole_timestamp_column(&outbox));
+    let configured = filter.time_column.clone();
+    let time_column = configured.or_else(|| time_column(config, &outbox));
     let columns = SelectionColumns {
         id,
         key,

@@ -10,6 +10,7 @@ use std::collections::HashSet;
 
 use super::findings::NewOutboxes;
 use super::live_stream::LiveStream;
+use super::stored_rows::SpaceLimit;
 use crate::clock;
 use crate::config::PostgresSettings;
 use crate::model::{ErrorChain, Lsn, RelationId, TableName, list_names};
@@ -22,7 +23,6 @@ use crate::relay::stop::Stop;
 use crate::source::postgres::{
     OutboxFacts, Server, SlotReader, SlotSession, SourceError, StreamFacts,
 };
-use rows::VisibleRows;
 
 /// The maximum number of tables that one transaction locks.
 const MAX_BATCH: usize = 200;
@@ -32,6 +32,7 @@ pub(crate) struct Backfiller<'c> {
     pub(super) config: &'c PostgresSettings,
     pub(super) server: &'c Server,
     pub(super) gaps: &'c Gaps,
+    pub(super) space_limit: &'c SpaceLimit,
     pub(super) run_id: &'c str,
     pub(super) stop: &'c Stop,
     pub(super) status: &'c ConnectorStatus,
@@ -71,6 +72,7 @@ impl Backfiller<'_> {
             () = self.stop.requested() => Ok(()),
         };
         stream.upstream.reset_idle_timer();
+        stream.health.set_blockage(None);
 
         match outcome {
             // The stored gap makes the next stream start with the same rows.
@@ -93,13 +95,13 @@ impl Backfiller<'_> {
                 return Ok(());
             }
         };
+        stored.gaps.recall_skips(self.status);
         let known = stored.gaps.known_tables().cloned().unwrap_or_default();
         let gaps = stored.gaps.open.iter();
         for gap in gaps.filter(|gap| gap.has_backfill(BackfillState::Pending)) {
             // The original snapshot is gone, so rows that are also in the stream become duplicates.
             let reader = self.connect().await?.begin_reading(None).await?;
-            self.complete(gap, &stream, &known, reader, VisibleRows::All, health)
-                .await?;
+            self.complete(gap, &stream, &known, reader, health).await?;
         }
         let new_outboxes = NewOutboxes::find(&stream, &stored, self.config);
         let is_recreated =
@@ -179,17 +181,7 @@ impl Backfiller<'_> {
             self.config.source.publication
         );
         match gap.has_backfill(BackfillState::Pending) {
-            true => {
-                self.complete(
-                    &gap,
-                    stream,
-                    known,
-                    reader,
-                    VisibleRows::Unpublished,
-                    health,
-                )
-                .await
-            }
+            true => self.complete(&gap, stream, known, reader, health).await,
             false => Ok(()),
         }
     }
@@ -253,16 +245,12 @@ impl Backfiller<'_> {
         stream: &StreamFacts,
         known: &KnownTables,
         reader: Box<dyn SlotReader>,
-        extent: VisibleRows,
         health: &mut DeliveryHealth<'_>,
     ) -> Result<(), Failure> {
         let names = list_names(&gap.tables);
         let position = stream.slot.as_ref().and_then(|slot| slot.server_lsn);
         self.gaps.on_backfill(position.unwrap_or_default());
-        let state = match self
-            .send_rows(gap, stream, known, reader, extent, health)
-            .await
-        {
+        let state = match Box::pin(self.send_rows(gap, stream, known, reader, health)).await {
             Ok(rows::BackfillOutcome { rows, is_complete }) => {
                 tracing::info!(
                     "Rows sent that were written to {names} before it was published: {rows}."
@@ -272,9 +260,8 @@ impl Backfiller<'_> {
                     false => BackfillState::Failed,
                 }
             }
-            Err(error) if error.class().is_transient() || matches!(error, Failure::Sink(_)) => {
-                return Err(error);
-            }
+            Err(error @ (Failure::Sink(_) | Failure::Event(_))) => return Err(error),
+            Err(error) if error.class().is_transient() => return Err(error),
             Err(error) => {
                 tracing::error!(
                     "Could not send the rows that were written to {names} before it was published: {}. \

@@ -20,6 +20,7 @@ use super::publication_start::PublicationStartCache;
 use super::resumption::Resumption;
 use super::skip_state::SkipState;
 use super::slot_guard::SlotGuard;
+use super::stored_rows::SpaceLimit;
 use crate::config::PostgresSettings;
 use crate::model::{ErrorClass, Lsn, quantity};
 use crate::ops;
@@ -43,6 +44,7 @@ pub(in crate::relay) struct WalRelay<'c> {
     warning_log: WarningLog,
     slot_guard: SlotGuard,
     first_start: FirstStart<'c>,
+    space_limit: SpaceLimit,
     /// The guard that defers schema errors until earlier events are delivered.
     schema_guard: SchemaGuard,
     /// The detector for events that were written but never streamed.
@@ -91,6 +93,7 @@ impl<'c> WalRelay<'c> {
             warning_log: WarningLog::default(),
             slot_guard: SlotGuard::default(),
             first_start: FirstStart::new(config, gaps.clone(), status),
+            space_limit: SpaceLimit::default(),
             schema_guard,
             gaps,
             outboxes: KnownOutboxes::default(),

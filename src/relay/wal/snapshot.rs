@@ -1,40 +1,36 @@
 //! The initial snapshot, which sends the rows that predate the slot.
 
-use super::claim_watch::wait_for_lost_claim;
+pub(super) mod selection;
+
 use super::first_start::{FirstStart, PendingSnapshot};
 use super::prepare::PreparedStream;
+use super::stored_rows::{ReaderWatch, SpaceLimit, StoredRows};
 use crate::clock;
-use crate::config::{DeliveryOptions, PoisonPolicy};
+use crate::config::PostgresSettings;
 use crate::model::{Begin, ErrorClass, Lsn, Predicate, UnsentReason, Xid, quantity};
 use crate::ops;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
-use crate::relay::error::{EventLocation, Failure};
-use crate::relay::event::EventSender;
-use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
+use crate::relay::error::Failure;
+use crate::relay::event::scan::{ScanActivity, SnapshotSender};
+use crate::relay::gaps::wal::Gaps;
 use crate::relay::stop::Stop;
-use crate::source::postgres::{
-    OutboxFacts, RowCondition, RowSelection, SlotReader, SlotServer, SlotSession, SourceOptions,
-    StreamFacts,
-};
-use crate::source::table::Table;
+use crate::source::postgres::{OutboxFacts, SlotReader, SlotSession, SourceError, StreamFacts};
 use crate::translate::EventTranslator;
+use selection::{select_rows, sort_outboxes};
 
 /// The initial snapshot, which sends existing rows as if they had just been inserted
 /// (`snapshot.mode=initial`). The slot is created only after every row is acknowledged, so the next
 /// attempt after an interruption sends the rows again. It keeps the first attempt's position.
-pub(crate) struct InitialSnapshot<'c> {
-    pub(crate) servers: &'c dyn SlotServer,
-    pub(crate) source: &'c SourceOptions,
-    /// The condition on the rows to send (`outboxd.snapshot.filter`).
-    pub(crate) filter: Option<&'c Predicate>,
+pub(super) struct InitialSnapshot<'c> {
+    pub(super) config: &'c PostgresSettings,
+    pub(super) gaps: &'c Gaps,
     /// The oldest transaction whose rows are sent, if `snapshot.mode=no_data` leaves out the others.
-    pub(crate) since: Option<Xid>,
-    pub(crate) prepared: &'c PreparedStream,
-    pub(crate) poison: &'c PoisonPolicy,
-    pub(crate) limits: DeliveryOptions,
-    pub(crate) stop: &'c Stop,
-    pub(crate) status: &'c ops::ConnectorStatus,
-    pub(crate) health: DeliveryHealth<'c>,
+    pub(super) since: Option<Xid>,
+    pub(super) prepared: &'c PreparedStream,
+    pub(super) space_limit: &'c SpaceLimit,
+    pub(super) stop: &'c Stop,
+    pub(super) status: &'c ops::ConnectorStatus,
+    pub(super) health: DeliveryHealth<'c>,
 }
 
 impl InitialSnapshot<'_> {
@@ -82,10 +78,11 @@ impl InitialSnapshot<'_> {
         let (lsn, reader) = self.begin(first_start, rows).await?;
 
         status.set_snapshot_running(true);
-        let outcome = self
-            .send_while_claimed(&*reader, lsn, delivery, translator, sent_rows)
-            .await;
+        let activity = ScanActivity::default();
+        let send = self.send_rows(&*reader, lsn, delivery, translator, &activity);
+        let outcome = Box::pin(send).await;
         status.set_snapshot_running(false);
+        *sent_rows = activity.rows_acknowledged();
         outcome?;
 
         let session = reader.session();
@@ -95,11 +92,11 @@ impl InitialSnapshot<'_> {
 
         // From this point on, the rows are never resent.
         let sent_rows = std::mem::take(sent_rows);
-        if self.filter.is_some() || self.since.is_some() {
+        if self.filter().is_some() || self.since.is_some() {
             status.record_unsent(UnsentReason::NotInSnapshot, total.saturating_sub(sent_rows));
         }
 
-        let source = self.source;
+        let source = &self.config.source;
         let release = first_start.holding_slot.release(session);
         status.alive_during(release).await?;
         let store = first_start.holding_slot.gaps.store();
@@ -115,13 +112,18 @@ impl InitialSnapshot<'_> {
         Ok(())
     }
 
+    /// Returns the condition on the rows to send (`outboxd.snapshot.filter`).
+    fn filter(&self) -> Option<&Predicate> {
+        self.config.capture.snapshot_filter.as_ref()
+    }
+
     /// Secures the slot's position, and returns it with a reader for the rows.
     async fn begin(
         &self,
         first_start: &mut FirstStart<'_>,
         rows: PendingSnapshot,
     ) -> Result<(Lsn, Box<dyn SlotReader>), Failure> {
-        let count = match (self.filter, self.since) {
+        let count = match (self.filter(), self.since) {
             (Some(_), _) => format!("those of {} that match outboxd.snapshot.filter", rows.count),
             (None, Some(_)) => format!("those of {} that are newer than the connector", rows.count),
             (None, None) => rows.count.clone(),
@@ -138,11 +140,11 @@ impl InitialSnapshot<'_> {
 
         if is_resumed {
             tracing::info!(
-                "Snapshot: sending {count} before the slot is created at {lsn}, which was secured earlier. The rows that were written since will be sent twice."
+                "Snapshot: sending {count} before the slot is created at {lsn}, which was secured earlier. The rows that were written since will be sent twice. Older rows that were deleted before any attempt sent them are not sent."
             );
         } else if has_rows {
             tracing::info!(
-                "Snapshot: sending {count}, as of {lsn}. If interrupted, it starts again."
+                "Snapshot: sending {count}, as of {lsn}. If interrupted, it starts again, without the rows that have been deleted by then."
             );
         }
         Ok((lsn, reader))
@@ -152,7 +154,7 @@ impl InitialSnapshot<'_> {
     /// transactions, and if the publication covers it, nothing else would send its first rows.
     async fn inspect_outboxes(&self, session: &dyn SlotSession) -> Result<StreamFacts, Failure> {
         let prepared = self.prepared;
-        let mut stream = session.stream_facts(self.source).await?;
+        let mut stream = session.stream_facts(&self.config.source).await?;
 
         // A backfill sends the rows of a new outbox that is not published.
         let is_in_snapshot = |outbox: &OutboxFacts| {
@@ -163,132 +165,80 @@ impl InitialSnapshot<'_> {
         };
         stream.tables.retain(is_in_snapshot);
 
-        // Debezium reads the tables in the order of the list, which its markers show.
-        let selection = &self.source.tables;
-        if stream
-            .tables
-            .iter()
-            .any(|outbox| selection.is_unrouted(&outbox.table.name))
-        {
-            stream
-                .tables
-                .sort_by_cached_key(|outbox| selection.position(&outbox.table.name));
+        // A migration that swaps in a copy of a table gives it rows that this snapshot cannot see.
+        let is_gone =
+            |known: &&OutboxFacts| stream.tables.iter().all(|it| it.table.id != known.table.id);
+        if let Some(gone) = prepared.tables.iter().find(is_gone) {
+            let name = &gone.table.name;
+            let reason = format!("{name} was dropped or replaced, so the snapshot begins again");
+            return Err(SourceError::NotYet(reason).into());
         }
+
+        sort_outboxes(self.config, &mut stream.tables);
         Ok(stream)
-    }
-
-    /// Returns the table to read. Like Debezium's, a snapshot without the router also has the
-    /// generated columns, which the stream lacks. A publication's column list still applies.
-    fn to_table(&self, outbox: &OutboxFacts, stream: &StreamFacts) -> Table {
-        let publication = stream.publication.as_ref();
-        let published = publication.and_then(|publication| publication.published_as(outbox));
-        let has_column_list = published
-            .iter()
-            .flatten()
-            .any(|table| table.has_column_list);
-
-        let mut table = outbox.to_table();
-        if self.source.tables.is_unrouted(&outbox.table.name) && !has_column_list {
-            let columns = outbox.columns.iter().map(|column| column.column.clone());
-            table.relation.columns = columns.collect();
-        }
-        table
-    }
-
-    /// Sends the rows, and watches the claim if a late row could undo a change. A late copy of an
-    /// insert is only a duplicate.
-    async fn send_while_claimed(
-        &mut self,
-        reader: &dyn SlotReader,
-        position: Lsn,
-        delivery: &mut Delivery,
-        translator: &mut EventTranslator,
-        sent_rows: &mut u64,
-    ) -> Result<(), Failure> {
-        let (source, status) = (self.source, self.status);
-        let connect = self.servers.connect(source, Some(&self.prepared.server));
-        let observer = status.alive_during(connect).await?;
-        let inspect = self.inspect_outboxes(&*observer);
-        let stream = status.alive_during(inspect).await?;
-
-        let send = self.send_rows(reader, &stream, position, delivery, translator, sent_rows);
-        let send = Box::pin(send);
-        if source.wanted_operations(&stream.tables).is_inserts_only() {
-            drop(observer);
-            return send.await;
-        }
-
-        let claimant = reader.session().slot_claimant(&source.slot).await?;
-        tokio::select! {
-            biased;
-            error = wait_for_lost_claim(&*observer, &source.slot, claimant) => Err(error),
-            outcome = send => outcome,
-        }
     }
 
     async fn send_rows(
         &mut self,
         reader: &dyn SlotReader,
-        stream: &StreamFacts,
         position: Lsn,
         delivery: &mut Delivery,
         translator: &mut EventTranslator,
-        sent_rows: &mut u64,
+        activity: &ScanActivity,
     ) -> Result<(), Failure> {
-        let publication = stream.publication.as_ref();
-        let session = reader.session();
-        let outboxes = session.outboxes_with_data(&stream.tables).await?;
+        let (config, status) = (self.config, self.status);
+        let (source, session) = (&config.source, reader.session());
 
-        // The snapshot must not send a row that the publication would filter out (rule R16).
-        let selections = outboxes.iter().map(|outbox| {
-            let row_filter = publication.and_then(|publication| publication.row_filter(outbox));
-            let snapshot_filter = self.filter.map(Into::into);
-            let recent = self.since.map(RowCondition::SinceTransaction);
-            let conditions = [row_filter, snapshot_filter, recent];
-            RowSelection {
-                conditions: conditions.into_iter().flatten().collect(),
-                order_by: self.source.snapshot_order.clone(),
+        let open = Box::pin(async {
+            let servers = self.gaps.servers();
+            let observer = servers.connect(source, Some(&self.prepared.server)).await?;
+            let stream = self.inspect_outboxes(&*observer).await?;
+            let claimant = session.slot_claimant(&source.slot).await?;
+
+            let mut initial = None;
+            if let Some(first) = stream
+                .tables
+                .first()
+                .filter(|_| translator.can_show_source())
+            {
+                // A read-only transaction has no ID of its own.
+                let transaction = Begin {
+                    final_lsn: position,
+                    commit_time: clock::wall_time().into(),
+                    xid: session.horizon(source).await?.oldest_running,
+                };
+                initial = Some((transaction, first.table.id));
             }
-        });
-        let selections: Vec<RowSelection> = selections.collect();
-        let tables: Vec<_> = outboxes
-            .iter()
-            .map(|outbox| self.to_table(outbox, stream))
-            .collect();
 
-        let can_show_source = translator.can_show_source();
-        let sender = EventSender {
+            let outboxes = select_rows(config, &stream, session, self.since).await?;
+            let rows = StoredRows::open(config, reader, outboxes, self.space_limit).await?;
+            Ok::<_, Failure>((observer, claimant, initial, rows))
+        });
+        let (observer, claimant, initial, rows) = tokio::select! {
+            biased;
+            opened = status.alive_during(open) => opened?,
+            () = self.stop.requested() => return Err(Failure::Overdue),
+        };
+
+        self.prepared.stored.gaps.recall_skips(status);
+        let watch = ReaderWatch {
+            observer: &*observer,
+            claimant,
+            gaps: self.gaps,
+            status,
+        };
+        let sender = SnapshotSender {
+            config,
             delivery,
             translator,
-            poison: self.poison,
-            status: self.status,
             waiter: BrokerWait {
                 health: &mut self.health,
                 stop: self.stop,
-                status: self.status,
+                status,
             },
+            position: Some(position),
+            initial,
         };
-        let mut scan_sender = ScanSender::new(sender, EventLocation::Snapshot, Some(position));
-        if can_show_source && let Some(first) = stream.tables.first() {
-            // A read-only transaction has no ID of its own.
-            let transaction = Begin {
-                final_lsn: position,
-                commit_time: clock::wall_time().into(),
-                xid: session.horizon(self.source).await?.oldest_running,
-            };
-            scan_sender.mark_as_initial(transaction, first.table.id);
-        }
-
-        let mut rows_read = 0;
-        let mut on_progress = |progress: ScanProgress| {
-            *sent_rows = progress.rows_acknowledged;
-            for _ in rows_read..progress.rows_read {
-                self.status.metrics().snapshot_rows.increment(1);
-            }
-            rows_read = progress.rows_read;
-        };
-
-        let rows = RowScan::new(reader, tables.iter().zip(&selections), self.limits);
-        scan_sender.send_all(rows, &mut on_progress, None).await
+        rows.send(sender, watch, activity).await
     }
 }

@@ -14,6 +14,16 @@ pub(super) struct MemorySnapshot {
     pub(super) unfetched: Mutex<std::vec::IntoIter<[String; 4]>>,
 }
 
+impl MemorySnapshot {
+    fn rows_of(&self, table: &Table) -> Vec<[String; 4]> {
+        let mut tables = self.tables.iter();
+        let (_, rows) = tables
+            .find(|(known, _)| known.name() == table.name())
+            .unwrap();
+        rows.clone()
+    }
+}
+
 fn unsupported<T>() -> Result<T> {
     Err(DatabaseError::new(
         ErrorClass::Fatal,
@@ -27,8 +37,8 @@ impl TableReader for MemorySnapshot {
         0
     }
 
-    async fn count(&self, _: &Table, _: &RowSelection) -> Result<u64> {
-        unsupported()
+    async fn count(&self, table: &Table, _: &RowSelection) -> Result<u64> {
+        Ok(self.rows_of(table).len() as u64)
     }
 
     async fn visit(
@@ -42,11 +52,7 @@ impl TableReader for MemorySnapshot {
     }
 
     async fn open(&self, table: &Table, _: &RowSelection) -> Result<()> {
-        let mut tables = self.tables.iter();
-        let (_, rows) = tables
-            .find(|(known, _)| known.name() == table.name())
-            .unwrap();
-        *self.unfetched.lock() = rows.clone().into_iter();
+        *self.unfetched.lock() = self.rows_of(table).into_iter();
         Ok(())
     }
 

@@ -149,6 +149,11 @@ impl SourceError {
         states.iter().any(|it| self.sqlstate() == Some(it.code()))
     }
 
+    /// Returns whether the server's disk is full, or a statement has exceeded `temp_file_limit`.
+    pub(crate) fn is_lack_of_space(&self) -> bool {
+        matches!(self.sqlstate(), Some("53100" | "53400"))
+    }
+
     /// Returns the SQLSTATE of a server error. With several servers, returns the first one found.
     pub fn sqlstate(&self) -> Option<&str> {
         match self {

@@ -16,7 +16,19 @@ pub(crate) trait SlotReader: TableReader {
     /// See [`RowReader::has_all_commit_times`].
     async fn has_all_commit_times(&self, table: &Table, selection: &RowSelection) -> Result<bool>;
 
-    /// Ends the transaction. The session can then run any statement.
+    /// See [`RowReader::prepare_to_hold`].
+    async fn prepare_to_hold(&self, tables: usize) -> Result<()>;
+
+    /// See [`RowReader::hold`].
+    async fn hold(&self, tables: &[(Table, RowSelection)]) -> Result<()>;
+
+    /// See [`RowReader::read_in_turn`].
+    async fn read_in_turn(&self) -> Result<()>;
+
+    /// See [`RowReader::roll_back`].
+    async fn roll_back(&self) -> Result<()>;
+
+    /// Ends the transaction, if it is still open. The session can then run any statement.
     async fn end(&self) -> Result<()>;
 }
 
@@ -28,6 +40,22 @@ impl SlotReader for RowReader {
 
     async fn has_all_commit_times(&self, table: &Table, selection: &RowSelection) -> Result<bool> {
         RowReader::has_all_commit_times(self, table, selection).await
+    }
+
+    async fn prepare_to_hold(&self, tables: usize) -> Result<()> {
+        RowReader::prepare_to_hold(self, tables).await
+    }
+
+    async fn hold(&self, tables: &[(Table, RowSelection)]) -> Result<()> {
+        RowReader::hold(self, tables).await
+    }
+
+    async fn read_in_turn(&self) -> Result<()> {
+        RowReader::read_in_turn(self).await
+    }
+
+    async fn roll_back(&self) -> Result<()> {
+        RowReader::roll_back(self).await
     }
 
     async fn end(&self) -> Result<()> {

@@ -284,6 +284,9 @@ slot_session! {
         // Snapshots and backfills
         fn outboxes_with_data<'o>(outboxes: &'o [OutboxFacts]) -> Vec<&'o OutboxFacts>;
         fn count_rows(table: &CapturedTable, limit: i64) -> i64;
+        fn stored_bytes(tables: &[RelationId]) -> u64;
+        fn backend() -> i32;
+        fn is_blocking(backend: i32) -> bool;
         fn begin_addition<'o>(options: &SourceOptions, outboxes: &[&'o OutboxFacts]) -> Option<Addition<'o>>;
         fn commit_addition() -> ();
         fn unused_tables(tables: &[RelationId]) -> HashSet<RelationId>;

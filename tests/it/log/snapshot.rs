@@ -2,6 +2,8 @@
 //!
 //! These rows are sent first, and exactly once unless a failure restarts the snapshot.
 
+mod large_tables;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,9 +11,10 @@ use std::time::Instant;
 
 use crate::commands::skip::ADD_UNSENDABLE_COLUMN;
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::{Setup, State};
-use crate::support::services::{DedicatedKafka, Services};
-use crate::support::{size_from_env, topic};
+use crate::support::on_call::OnCall;
+use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services, send_signal};
+use crate::support::{eventually, size_from_env, topic};
 
 /// Returns the number of existing rows. By default, they fill the queue more than twice.
 fn row_count() -> u64 {
@@ -24,6 +27,15 @@ fn insert_sql(from: u64, to: u64) -> String {
         "INSERT INTO outbox SELECT gen_random_uuid(), 'claim', 'k' || n % 100, 't', jsonb_build_object('n', n)
          FROM generate_series({from}, {to}) AS n"
     )
+}
+
+const BAD_ID: &str = "00000000-0000-0000-0000-000000000bad";
+/// Inserts a row whose route is invalid in a topic's name.
+const BAD_ROW: &str = "INSERT INTO outbox VALUES ('00000000-0000-0000-0000-000000000bad', 'not a topic', 'k', 't', '{}')";
+
+async fn wait_for_bad_row(setup: &Setup, outboxd: &Outboxd) {
+    outboxd.wait_for_cause("event_rejected").await;
+    OnCall { setup, outboxd }.wait_for_blocker(BAD_ID).await;
 }
 
 fn setup(database: &TestDatabase) -> Setup {
@@ -107,52 +119,6 @@ async fn existing_and_concurrent_rows_are_delivered_exactly_once() {
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// An automatic retry would resend the preceding rows indefinitely.
-#[tokio::test(flavor = "multi_thread")]
-async fn poison_row_aborts_snapshot_and_is_reported() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    database.execute(&insert_sql(1, 100)).await;
-    database
-        .execute("INSERT INTO outbox VALUES ('00000000-0000-0000-0000-000000000101', 'not a topic', 'k', 't', '{\"n\": 101}')")
-        .await;
-    let mut setup = setup(&database);
-    // The row sorts first by ID, although it was inserted last.
-    setup.set("outboxd.snapshot.order.by", "id");
-    setup.set(
-        "transforms.outbox.route.topic.replacement",
-        "${routedByValue}",
-    );
-    let (code, output) = setup.run_until_exit();
-    assert_eq!(code, 3, "{output}");
-    for expected in [
-        "00000000-0000-0000-0000-000000000101",
-        "read by the snapshot",
-        "delete the row",
-    ] {
-        assert!(output.contains(expected), "{expected}: {output}");
-    }
-    assert_eq!(database.slot_column("slot_name").await, None);
-
-    setup.set("outboxd.poison.policy", "dead-letter");
-    let dead_letter_topic = format!("{}.dead", database.name);
-    setup.set("outboxd.poison.topic", &dead_letter_topic);
-    setup.set(
-        "transforms.outbox.route.topic.replacement",
-        &format!("{}.${{routedByValue}}.events", database.name),
-    );
-    let mut outboxd = setup.start().await;
-    assert_eq!(counts(&database).len(), 100);
-    let dead_letters = topic::read_all(&database.services.kafka, &dead_letter_topic);
-    assert_eq!(dead_letters.len(), 1);
-    assert_eq!(
-        dead_letters[0]
-            .header("__outboxd.error.event.id")
-            .as_deref(),
-        Some("00000000-0000-0000-0000-000000000101")
-    );
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-}
-
 /// The topic may be created later, and the snapshot is not restarted in the meantime.
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_waits_for_missing_topic() {
@@ -205,38 +171,40 @@ async fn unreadable_row_is_identified_by_preceding_event() {
 /// A size limit that is too small for any record.
 const TINY_SIZE_LIMIT: &str = "10";
 
+/// The server shuts down only once every session has ended (rule R11).
 #[tokio::test(flavor = "multi_thread")]
-async fn rejected_dead_letter_aborts_snapshot_but_not_other_connectors() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
+async fn row_with_a_rejected_dead_letter_blocks_the_snapshot_but_not_a_smart_shutdown() {
+    let postgres = DedicatedPostgres::start();
+    let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
     let kafka = &database.services.kafka;
     let dead_letter_topic = format!("{}.dead", database.name);
     topic::create_with_max_message_bytes(kafka, &dead_letter_topic, TINY_SIZE_LIMIT).await;
     database.execute(&insert_sql(1, 100)).await;
-    let id = "00000000-0000-0000-0000-000000000101";
-    let poison = format!("INSERT INTO outbox VALUES ('{id}', 'not a topic', 'k', 't', '{{}}')");
-    database.execute(&poison).await;
+    database.execute(BAD_ROW).await;
+    database.execute(&insert_sql(101, 110)).await;
+
     let mut setup = setup(&database);
     setup.set("outboxd.poison.policy", "dead-letter");
     setup.set("outboxd.poison.topic", &dead_letter_topic);
-    let (code, output) = setup.run_until_exit();
-    assert_eq!(code, 3, "{output}");
-    assert!(
-        output.contains(id) && output.contains(&dead_letter_topic),
-        "{output}"
-    );
-
-    let other = TestDatabase::with_outbox(Services::shared()).await;
-    setup.other_connectors = vec![("other".to_owned(), Setup::new(&other).connector)];
     let mut outboxd = setup.spawn();
-    outboxd
-        .wait_for_log("relay{connector=test}: Connector failed permanently;")
-        .await;
-    outboxd
-        .wait_for_connector_state("other", State::Streaming)
-        .await;
-    assert!(outboxd.log().contains(id), "{}", outboxd.log());
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-    assert_eq!(database.slot_column("slot_name").await, None);
+    wait_for_bad_row(&setup, &outboxd).await;
+    assert_eq!(
+        counts(&database),
+        HashMap::from_iter((1..=100).map(|n| (n, 1)))
+    );
+    let pending = outboxd.metric("outboxd_snapshot_pending_rows").await;
+    assert_eq!(pending, Some(11.0));
+
+    send_signal(&postgres.pid(), "TERM");
+    let terminate_self = "SELECT pg_terminate_backend(pg_backend_pid())";
+    let outcome = database.client.batch_execute(terminate_self).await;
+    outcome.expect_err("the session should be terminated");
+    eventually("the server stops", async || {
+        (!postgres.data_dir().join("postmaster.pid").exists()).then_some(())
+    })
+    .await;
+    assert_eq!(outboxd.exit_status(), None, "{}", outboxd.log());
+    postgres.restart(&[]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,12 +3,14 @@
 use tokio::time::sleep;
 
 use super::ChangeRelay;
-use crate::model::{ErrorClass, list_names, scale_interval};
+use crate::model::{list_names, scale_interval};
+use crate::ops::ConnectorStatus;
 use crate::relay::changes::change_loop::PING_INTERVAL;
 use crate::relay::changes::planner::ChangePlanner;
 use crate::relay::changes::preflight::ChangePreflight;
 use crate::relay::changes::progress::Progress;
 use crate::relay::changes::snapshot;
+use crate::relay::changes::writer::StateWriter;
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{BackfillState, Gap};
 use crate::relay::stop::Stop;
@@ -34,6 +36,7 @@ impl ChangeRelay<'_> {
             ..self.context
         };
 
+        self.writer.ledger.gaps().recall_skips(status);
         let rows = snapshot::send(
             &*self.source,
             position,
@@ -42,7 +45,7 @@ impl ChangeRelay<'_> {
             delivery,
             context,
         );
-        let outcome = while_claimed(session, Box::pin(rows)).await;
+        let outcome = while_claimed(session, &self.writer, status, Box::pin(rows)).await;
         status.set_snapshot_running(false);
 
         if outcome.is_err() {
@@ -52,8 +55,7 @@ impl ChangeRelay<'_> {
         outcome
     }
 
-    /// Sends the rows of the outboxes that are new to the position, before any later event. If one is
-    /// rejected, the gap stays open, and the other outboxes are still delivered.
+    /// Sends the rows of the outboxes that are new to the position, before any later event.
     pub(super) async fn send_backfills(
         &mut self,
         session: &mut dyn ChangeSession,
@@ -69,22 +71,14 @@ impl ChangeRelay<'_> {
                 .tables
                 .iter()
                 .filter(|table| gap.covers(table.name()));
-            let mut is_complete = outboxes.count() == gap.tables.len();
+            let is_complete = outboxes.count() == gap.tables.len();
 
             // A snapshot that is due has these rows too.
             if position.after_snapshot().is_none() {
                 tracing::info!("Snapshot: sending the rows of {}.", list_names(&gap.tables));
                 let planner = &mut preflight.planner;
-                match self
-                    .send_rows(session, planner, position, Some(gap), stop)
-                    .await
-                {
-                    Err(error) if error.class() == ErrorClass::Poison => {
-                        tracing::error!("{error}. Gap {} has the rows that were not sent.", gap.id);
-                        is_complete = false;
-                    }
-                    outcome => outcome?,
-                }
+                self.send_rows(session, planner, position, Some(gap), stop)
+                    .await?;
             }
 
             let state = if is_complete {
@@ -112,7 +106,7 @@ impl ChangeRelay<'_> {
     ) -> Result<(), Failure> {
         let status = self.context.status;
         tracing::info!(
-            "Snapshot: sending the rows that exist at {end}. If interrupted, it starts again."
+            "Snapshot: sending the rows that exist at {end}. If interrupted, it starts again, without the rows that have been deleted by then."
         );
         self.send_rows(session, planner, start, None, stop).await?;
 
@@ -129,14 +123,22 @@ impl ChangeRelay<'_> {
     }
 }
 
-/// Awaits work that does not use the session, and abandons it if the session's claim is lost.
+/// Awaits work that does not use the session, and abandons it if the session's claim is lost. Meanwhile,
+/// stores any skip.
 async fn while_claimed(
-    session: &dyn ChangeSession,
+    session: &mut dyn ChangeSession,
+    writer: &StateWriter<'_>,
+    status: &ConnectorStatus,
     mut work: impl Future<Output = Result<(), Failure>> + Unpin,
 ) -> Result<(), Failure> {
+    let _guard = writer.ledger.start_snapshot();
     loop {
         tokio::select! {
             biased;
+            () = writer.ledger.wait_for_unstored() => {
+                let write = writer.start_storing_gaps(session).await?;
+                status.alive_during(write).await?;
+            }
             () = sleep(scale_interval(PING_INTERVAL)) => session.ping().await?,
             outcome = &mut work => return outcome,
         }

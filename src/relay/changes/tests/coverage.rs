@@ -1,6 +1,6 @@
 //! Tests of outboxes that the position does not cover.
 
-use super::{POISON, TestConnector, TestRun, event, table, wait_for};
+use super::{TestConnector, TestRun, event, table, wait_for};
 use crate::model::{TableFilter, TableSelection};
 use crate::relay::gaps::ledger::{BackfillState, GapKind};
 
@@ -62,22 +62,6 @@ async fn rows_of_an_added_outbox_are_sent_once_and_before_later_events() {
     let gaps = connector.gaps().await.open;
     assert!(
         matches!(&gaps[..], [gap] if gap.has_backfill(BackfillState::Sent) && gap.is_tentative)
-    );
-}
-
-#[tokio::test(start_paused = true)]
-async fn rejected_row_of_an_added_outbox_leaves_its_gap_open_and_stops_nothing() {
-    let mut connector = TestConnector::with_two_tables();
-    connector.insert(SECOND, POISON);
-    connector.run_with(&[FIRST], "a").await;
-    connector.run_with(&[FIRST, SECOND], "b").await;
-    assert_eq!(connector.sink.ids(), ["a", "b"]);
-
-    let ledger = connector.gaps().await;
-    assert!(
-        ledger
-            .reported()
-            .any(|gap| gap.has_backfill(BackfillState::Failed))
     );
 }
 

@@ -1,9 +1,14 @@
 //! Tests of the snapshot that precedes the log.
 
 use std::ops::ControlFlow;
+use std::time::Duration;
 
-use super::{TestConnector, TestRun, event, wait_for};
+use super::{POISON, TestConnector, TestRun, event, wait_for};
+use crate::config::OnFatal;
+use crate::model::RowChecksum;
+use crate::ops::SkippedRow;
 use crate::relay::changes::{ChangeStatus, PositionSnapshot, peek_pending_changes};
+use crate::relay::error::RunFailure;
 
 /// Returns a new connector whose events are only in the table.
 fn with_rows(ids: &[&'static str]) -> TestConnector {
@@ -61,6 +66,49 @@ async fn snapshot_after_a_lost_claim_skips_no_row() {
     };
     connector.run(TestRun::new(), script).await.unwrap();
     assert_eq!(connector.sink.ids(), ["a", "b", "c", "b", "c"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn bad_row_blocks_in_place_until_it_is_skipped() {
+    let connector = with_rows(&["a", POISON, "b"]);
+    let run = TestRun::new();
+    let status = run.status.clone();
+
+    let script = async {
+        // The clock is paused, so this passes many retries at once.
+        tokio::time::sleep(Duration::from_secs(600)).await;
+        assert_eq!(connector.sink.ids(), ["a"]);
+
+        // The task that stores and answers skips does not run here.
+        tokio::select! {
+            biased;
+            () = connector.wait_for_snapshot() => {}
+            result = status.skip_blocker(POISON, "public.outbox", "test") => panic!("{result:?}"),
+        }
+    };
+    connector.run(run, script).await.unwrap();
+    assert_eq!(connector.sink.ids(), ["a", "b"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn skip_of_another_row_with_the_id_does_not_keep_a_bad_row_from_ending_the_run() {
+    let mut connector = with_rows(&["a", POISON, "b"]);
+    connector.settings.on_fatal = OnFatal::Exit;
+    let run = TestRun::new();
+    run.status.skips().add_row(SkippedRow {
+        id: POISON.to_owned(),
+        table: "public.outbox".to_owned(),
+        checksum: RowChecksum::default(),
+    });
+
+    let outcome = connector
+        .run(run, tokio::time::sleep(Duration::from_secs(600)))
+        .await;
+    assert!(
+        matches!(outcome, Err(RunFailure::Stopped(_))),
+        "{outcome:?}"
+    );
+    assert_eq!(connector.sink.ids(), ["a"]);
 }
 
 #[tokio::test]

@@ -1,22 +1,56 @@
 //! Sends the rows of a scan, for a snapshot or a replay.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use tokio::time::sleep;
 
 use super::markers::SnapshotMarkers;
 use super::{RowScan, ScannedRow};
 use crate::clock;
-use crate::model::{Begin, ErrorClass, Lsn, Problem, RelationId};
+use crate::model::{Begin, Blocker, ErrorClass, Lsn, Problem, RelationId, UnsentReason};
+use crate::ops::SkippedRow;
 use crate::relay::backoff::Backoff;
 use crate::relay::delivery::{BrokerWait, Checkpoint, Sent, WaitStrategy};
-use crate::relay::error::{EventError, EventLocation, Failure, cause};
+use crate::relay::error::{EventError, EventLocation, Failure};
 use crate::relay::event::EventSender;
 use crate::sink::{RetryDelay, SinkError};
-use crate::translate::Position;
+use crate::translate::{Event, Position};
+
+/// What becomes of a row that cannot be sent, and that no dead letter replaces.
+pub(crate) enum RejectedRows<'r> {
+    /// It is reported to the user who replays it, and the other rows are still sent.
+    Report(&'r mut dyn FnMut(&EventError)),
+    /// It is a blocker. It is retried in place until it is sent or skipped, so that no other row has to
+    /// be sent again.
+    Block,
+    /// It ends the scan if it is itself at fault, and is otherwise a blocker.
+    Fail,
+}
+
+/// What another task can see of a scan.
+#[derive(Default)]
+pub(crate) struct ScanActivity {
+    rows_acknowledged: AtomicU64,
+    is_reading: AtomicBool,
+}
+
+impl ScanActivity {
+    pub(crate) fn rows_acknowledged(&self) -> u64 {
+        self.rows_acknowledged.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the scan is waiting for the database, and not for a broker or a person.
+    pub(crate) fn is_reading(&self) -> bool {
+        self.is_reading.load(Ordering::Relaxed)
+    }
+}
 
 /// A sender that delivers scanned rows in order, as a single transaction.
-pub(crate) struct ScanSender<'s, 'c> {
+pub(crate) struct ScanSender<'s, 'c, 'r> {
     sender: EventSender<'s, BrokerWait<'s, 'c>>,
-    location: EventLocation,
+    rejected: RejectedRows<'r>,
+    activity: &'r ScanActivity,
     /// The WAL position of the snapshot that the rows come from, if any.
     snapshot: Option<Lsn>,
     /// The transaction and the markers of an initial snapshot, if its records can show them.
@@ -28,11 +62,14 @@ pub(crate) struct ScanSender<'s, 'c> {
     /// Rows that were in flight when a producer failed, or had to wait. They are sent first.
     retry_queue: VecDeque<ScannedRow>,
     backoff: Backoff,
-    /// Whether an event is retried, and not reported as rejected, if its destination is at fault.
-    waits_for_destination: bool,
+    /// The number of the row that is a blocker.
+    blocker: Option<u64>,
+    /// The number of rows that were reported as rejected.
+    reported_rows: u64,
 }
 
 /// The progress of a scan.
+#[derive(Default)]
 pub(crate) struct ScanProgress {
     /// The number of rows read.
     pub(crate) rows_read: u64,
@@ -40,23 +77,25 @@ pub(crate) struct ScanProgress {
     pub(crate) rows_acknowledged: u64,
 }
 
-impl<'s, 'c> ScanSender<'s, 'c> {
-    /// Creates a sender. Errors report the given event location.
+impl<'s, 'c, 'r> ScanSender<'s, 'c, 'r> {
     pub(crate) fn new(
         sender: EventSender<'s, BrokerWait<'s, 'c>>,
-        location: EventLocation,
+        rejected: RejectedRows<'r>,
         snapshot: Option<Lsn>,
+        activity: &'r ScanActivity,
     ) -> Self {
         Self {
             sender,
-            location,
+            rejected,
+            activity,
             snapshot,
             initial: None,
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
             retry_queue: VecDeque::new(),
             backoff: Backoff::new(),
-            waits_for_destination: false,
+            blocker: None,
+            reported_rows: 0,
         }
     }
 
@@ -65,14 +104,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         self.initial = Some((transaction, SnapshotMarkers::new(first_table)));
     }
 
-    /// Waits for a missing or forbidden destination even if rejected events are skipped.
-    pub(crate) fn wait_for_destination(mut self) -> Self {
-        self.waits_for_destination = true;
-        self
-    }
-
-    /// Sends all rows and waits until they are acknowledged. An event that cannot be sent aborts
-    /// the scan, unless a callback for rejected events is given.
+    /// Sends all rows and waits until they are acknowledged.
     ///
     /// # Errors
     /// Returns the error that aborted the scan, or [`Failure::Overdue`] if a stop was requested.
@@ -80,9 +112,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         mut self,
         mut rows: RowScan<'_>,
         on_progress: &mut dyn FnMut(ScanProgress),
-        mut on_rejected: Option<&mut dyn FnMut(&EventError)>,
     ) -> Result<(), Failure> {
-        let mut skipped = 0;
         self.sender.delivery.begin_rows(clock::wall_time().into())?;
 
         loop {
@@ -101,18 +131,12 @@ impl<'s, 'c> ScanSender<'s, 'c> {
                 None => break,
             };
 
-            match (outcome, &mut on_rejected) {
-                (Ok(()), _) => {}
-                (Err(Failure::Event(error)), Some(on_rejected))
-                    if error.is_caused_by_event() || !self.waits_for_destination =>
-                {
-                    // The rejected row was pushed last and is not in flight.
-                    let rejected = self.in_flight.pop_back();
-                    self.release(rejected);
-                    skipped += 1;
-                    on_rejected(&error);
-                }
-                (Err(error), _) => self.retry(error).await?,
+            let outcome = match outcome {
+                Err(Failure::Event(error)) => Box::pin(self.handle_rejection(error)).await,
+                outcome => outcome,
+            };
+            if let Err(error) = outcome {
+                self.retry(error).await?;
             }
             self.release_acknowledged();
 
@@ -121,7 +145,16 @@ impl<'s, 'c> ScanSender<'s, 'c> {
                 .as_ref()
                 .map_or(0, |(_, markers)| markers.rows_ahead());
             let pending = self.in_flight.len() + self.retry_queue.len() + ahead;
-            let rows_acknowledged = rows.rows_read - pending as u64 - skipped;
+            let rows_acknowledged = rows.rows_read - pending as u64 - self.reported_rows;
+            let shared = &self.activity.rows_acknowledged;
+            shared.store(rows_acknowledged, Ordering::Relaxed);
+            if self
+                .blocker
+                .take_if(|row| *row < rows_acknowledged)
+                .is_some()
+            {
+                self.end_blockage();
+            }
             self.sender.status.progress().on_scanned(rows_acknowledged);
             on_progress(ScanProgress {
                 rows_read: rows.rows_read,
@@ -135,11 +168,6 @@ impl<'s, 'c> ScanSender<'s, 'c> {
 
     fn has_capacity(&self, row: &ScannedRow, max_bytes: usize) -> bool {
         self.in_flight.is_empty() || self.in_flight_bytes + row.row.size() <= max_bytes
-    }
-
-    /// Frees a row that is no longer in flight.
-    fn release(&mut self, row: Option<ScannedRow>) {
-        self.in_flight_bytes -= row.map_or(0, |row| row.row.size());
     }
 
     /// Returns the next row to send, which is one that must be retried if there is any.
@@ -157,11 +185,15 @@ impl<'s, 'c> ScanSender<'s, 'c> {
                 None => rows.next(translator).await,
             }
         };
-        tokio::select! {
+
+        self.activity.is_reading.store(true, Ordering::Relaxed);
+        let row = tokio::select! {
             biased;
             row = sender.status.alive_during(read) => row,
             () = sender.waiter.stop.requested() => Err(Failure::Overdue),
-        }
+        };
+        self.activity.is_reading.store(false, Ordering::Relaxed);
+        row
     }
 
     /// Sends a row and keeps it until it is acknowledged. A row that fails is kept too, as the last,
@@ -196,7 +228,95 @@ impl<'s, 'c> ScanSender<'s, 'c> {
             (None, None) => Position::outside_wal(),
         };
         let event = row.event()?;
-        self.sender.send(&event, position, self.location).await
+        if matches!(self.rejected, RejectedRows::Report(_)) {
+            return self
+                .sender
+                .send(&event, position, EventLocation::Replay)
+                .await;
+        }
+
+        let status = self.sender.status;
+        if status.skips().has_row(|| self.identify(&event)) {
+            status.record_unsent(UnsentReason::Operator, 1);
+            return Ok(Sent::Omitted);
+        }
+        let location = EventLocation::Snapshot;
+        self.sender.send(&event, position, location).await
+    }
+
+    fn identify(&self, event: &Event<'_>) -> Option<SkippedRow> {
+        let translator = &*self.sender.translator;
+        let (id, outbox) = translator.identify(event)?;
+        Some(SkippedRow {
+            id,
+            table: outbox.name(),
+            checksum: translator.row_checksum(event)?,
+        })
+    }
+
+    /// Deals with the rejected row, which was pushed last and is not in flight.
+    async fn handle_rejection(&mut self, error: Box<EventError>) -> Result<(), Failure> {
+        let Some(row) = self.in_flight.pop_back() else {
+            return Err(error.into());
+        };
+        self.in_flight_bytes -= row.row.size();
+        if let RejectedRows::Report(report) = &mut self.rejected {
+            self.reported_rows += 1;
+            report(&error);
+            return Ok(());
+        }
+
+        // As in a log, it becomes a blocker only once all earlier rows are delivered.
+        let number = row.number;
+        self.retry_queue.push_front(row);
+        while !self.in_flight.is_empty() {
+            self.wait().await?;
+        }
+        if matches!(self.rejected, RejectedRows::Fail) && error.is_caused_by_event() {
+            return Err(error.into());
+        }
+
+        if self.blocker.replace(number) != Some(number) {
+            self.sender.status.record_poison_event();
+        }
+        let problem = Failure::from(error).to_problem();
+        self.sender.waiter.health.set_blockage(Some(problem));
+        self.sender.waiter.health.report(None);
+        self.wait_behind_blocker().await
+    }
+
+    /// Waits until the blocker is to be sent again, or is skipped.
+    async fn wait_behind_blocker(&mut self) -> Result<(), Failure> {
+        let BrokerWait { stop, status, .. } = self.sender.waiter;
+        tokio::select! {
+            biased;
+            () = stop.requested() => return Err(Failure::Overdue),
+            () = status.skips().wait_for_request() => {}
+            () = status.alive_during(sleep(self.backoff.next(RetryDelay::Long))) => {}
+        }
+
+        let Some(row) = self.retry_queue.front() else {
+            return Ok(());
+        };
+        let identity = self.identify(&row.event()?);
+        let is_blocker = |it: &Blocker| identity.iter().any(|row| it.is_event(&row.id, &row.table));
+        match status.skips().take(is_blocker) {
+            Some(mut order) => {
+                order.checksum = identity.map(|row| row.checksum);
+                self.retry_queue.pop_front();
+                self.backoff.reset();
+                self.end_blockage();
+                status.finish_skip(order);
+            }
+            None => self.sender.delivery.isolate_next(0),
+        }
+        Ok(())
+    }
+
+    fn end_blockage(&mut self) {
+        let health = &mut *self.sender.waiter.health;
+        health.set_blockage(None);
+        health.report(self.sender.delivery.stall_reason());
     }
 
     async fn wait(&mut self) -> Result<(), Failure> {
@@ -209,7 +329,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
     fn release_acknowledged(&mut self) {
         while self.in_flight.len() > self.sender.delivery.in_flight() {
             let acknowledged = self.in_flight.pop_front();
-            self.release(acknowledged);
+            self.in_flight_bytes -= acknowledged.map_or(0, |row| row.row.size());
             self.backoff.reset();
         }
     }
@@ -228,13 +348,6 @@ impl<'s, 'c> ScanSender<'s, 'c> {
                 if failure.class() == ErrorClass::Poison {
                     delivery.isolate_next(self.in_flight.len());
                 }
-            }
-            Failure::Event(error) if !error.is_caused_by_event() => {
-                // Otherwise each retry would report the producer's reason, which names no event.
-                let problem = Problem::new(cause::of_event(&error), error.to_string());
-                self.sender.delivery.set_stall_reason(problem.clone());
-                self.back_off(problem, RetryDelay::Long).await?;
-                self.sender.delivery.isolate_next(self.in_flight.len());
             }
             error => return Err(error),
         }
@@ -255,7 +368,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         health.report(Some(reason));
         tokio::select! {
             biased;
-            () = status.alive_during(tokio::time::sleep(self.backoff.next(delay))) => Ok(()),
+            () = status.alive_during(sleep(self.backoff.next(delay))) => Ok(()),
             () = stop.requested() => Err(Failure::Overdue),
         }
     }

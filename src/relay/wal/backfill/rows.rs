@@ -3,122 +3,66 @@
 use super::Backfiller;
 use crate::model::{UnsentReason, Xid, quantity, shell_word};
 use crate::relay::delivery::{BrokerWait, DeliveryHealth, Producer};
-use crate::relay::error::{EventError, EventLocation, Failure};
-use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
-use crate::relay::event::{EventSender, translation};
+use crate::relay::error::Failure;
+use crate::relay::event::scan::{ScanActivity, SnapshotSender};
+use crate::relay::event::translation;
 use crate::relay::gaps::ledger::{Gap, KnownTables};
 use crate::relay::recovery_command;
 use crate::relay::wal::first_start::COUNT_LIMIT;
-use crate::relay::wal::row_order::RowOrder;
-use crate::source::postgres::{
-    RowCondition, RowSelection, SlotReader, SnapshotMode, StreamFacts, written_before,
-};
+use crate::relay::wal::stored_rows::{OutboxRows, ReaderWatch, StoredRows};
+use crate::source::postgres::{RowCondition, RowSelection, SlotReader, SnapshotMode, StreamFacts};
 use crate::source::table::Table;
 
 /// The result of sending a gap's rows.
 pub(super) struct BackfillOutcome {
     pub(super) rows: u64,
-    /// Whether no table and no possible copy was left out, and no event was rejected.
+    /// Whether no table and no possible copy was left out.
     pub(super) is_complete: bool,
-}
-
-/// The rows that a reader sees.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum VisibleRows {
-    /// Exactly those that the stream does not contain.
-    Unpublished,
-    /// Also those that were written since the table was published.
-    All,
 }
 
 impl Backfiller<'_> {
     /// Sends the rows of the gap's tables and waits until they are acknowledged.
-    ///
-    /// A rejected row stays in its table and the gap stays open, so the other rows are still sent.
-    /// But a row that is also in the stream must hold back its key (rule R3). After a rejection,
-    /// only rows from before the publication are therefore sent. The gap's audit finds any that an
-    /// update has made look newer.
     pub(super) async fn send_rows(
         &self,
         gap: &Gap,
         stream: &StreamFacts,
         known: &KnownTables,
-        mut reader: Box<dyn SlotReader>,
-        extent: VisibleRows,
+        reader: Box<dyn SlotReader>,
         health: &mut DeliveryHealth<'_>,
     ) -> Result<BackfillOutcome, Failure> {
-        let (mut tables, has_copies) = self.select_rows(gap, stream, known, &*reader).await?;
-        let mut is_complete = tables.len() == gap.tables.len() && !has_copies;
-
-        if extent == VisibleRows::All {
-            match Box::pin(self.send_tables(&tables, stream, &*reader, health, None)).await {
-                Err(Failure::Event(_)) => is_complete = false,
-                outcome => return outcome.map(|rows| BackfillOutcome { rows, is_complete }),
-            }
-
-            // Its scan may still be open.
-            drop(reader);
-            reader = self.connect().await?.begin_reading(None).await?;
-            let earlier = gap
-                .backfill
-                .map(|backfill| written_before(Xid(backfill.xid)));
-            for (_, selection) in &mut tables {
-                selection.conditions.extend(earlier.clone());
-            }
-        }
-
-        let mut has_rejected = false;
-        let mut on_rejected = |error: &EventError| {
-            if !std::mem::replace(&mut has_rejected, true) {
-                tracing::error!("{error}. The event is recorded in gap {}.", gap.id);
-            }
-        };
-        let rows = self.send_tables(&tables, stream, &*reader, health, Some(&mut on_rejected));
-
-        Ok(BackfillOutcome {
-            rows: Box::pin(rows).await?,
-            is_complete: is_complete && !has_rejected,
-        })
-    }
-
-    /// Returns the number of acknowledged rows. Without a callback, a rejected event is an error.
-    async fn send_tables(
-        &self,
-        tables: &[(Table, RowSelection)],
-        stream: &StreamFacts,
-        reader: &dyn SlotReader,
-        health: &mut DeliveryHealth<'_>,
-        on_rejected: Option<&mut dyn FnMut(&EventError)>,
-    ) -> Result<u64, Failure> {
         let (config, status) = (self.config, self.status);
+        let observer = self.connect().await?;
+        let (outboxes, has_copies) = self.select_rows(gap, stream, known, &*reader).await?;
+        let is_complete = outboxes.len() == gap.tables.len() && !has_copies;
+
         let mut translator = translation::translator(config, self.run_id)?;
+        let rows = StoredRows::open(config, &*reader, outboxes, self.space_limit).await?;
+        let watch = ReaderWatch {
+            observer: &*observer,
+            claimant: None,
+            gaps: self.gaps,
+            status,
+        };
+
         let mut producer = Producer::new(&config.sink);
-        let sender = EventSender {
+        let sender = SnapshotSender {
+            config,
             delivery: producer.open(&config.delivery, status).await?,
             translator: &mut translator,
-            poison: &config.poison,
-            status,
             waiter: BrokerWait {
                 health,
                 stop: self.stop,
                 status,
             },
+            position: stream.slot.as_ref().and_then(|slot| slot.server_lsn),
+            initial: None,
         };
-        let position = stream.slot.as_ref().and_then(|slot| slot.server_lsn);
-        let sender = ScanSender::new(sender, EventLocation::Snapshot, position);
-        let mut rows = 0;
-        let mut on_progress = |progress: ScanProgress| rows = progress.rows_acknowledged;
-        let scan = RowScan::new(
-            reader,
-            tables.iter().map(|(table, selection)| (table, selection)),
-            config.delivery,
-        );
-        let outcome = sender
-            .wait_for_destination()
-            .send_all(scan, &mut on_progress, on_rejected)
-            .await;
+        let activity = ScanActivity::default();
+        let outcome = rows.send(sender, watch, &activity).await;
         producer.close().await;
-        outcome.map(|()| rows)
+
+        let rows = activity.rows_acknowledged();
+        outcome.map(|()| BackfillOutcome { rows, is_complete })
     }
 
     /// Reports rows that are left out on purpose. `rows` describes them.
@@ -143,17 +87,15 @@ impl Backfiller<'_> {
     /// Returns the rows to send. Those that a restore has loaded are left out, and with
     /// `snapshot.mode=no_data` also those from before a table became an outbox. So are possible copies,
     /// which have to be audited: the flag says whether there are any.
-    async fn select_rows(
+    async fn select_rows<'o>(
         &self,
         gap: &Gap,
-        stream: &StreamFacts,
+        stream: &'o StreamFacts,
         known: &KnownTables,
         reader: &dyn SlotReader,
-    ) -> Result<(Vec<(Table, RowSelection)>, bool), Failure> {
-        let (source, router) = (&self.config.source, &self.config.router);
+    ) -> Result<(Vec<OutboxRows<'o>>, bool), Failure> {
+        let source = &self.config.source;
         let outboxes = stream.tables.iter().filter(|it| gap.covers(&it.table.name));
-        let ids = Vec::from_iter(outboxes.clone().map(|outbox| outbox.table.id));
-        let mut order_facts = reader.session().order_facts(&ids).await?;
         let first_xid = gap
             .since
             .xid
@@ -214,15 +156,11 @@ impl Backfiller<'_> {
                     }
                 }
             }
-            let order = RowOrder::for_rows(
-                reader,
-                (&table, &selection),
-                &source.snapshot_order,
-                order_facts.remove(&outbox.table.id).unwrap_or_default(),
-                router.timestamp_column.as_deref(),
-            );
-            selection.order_by = order.await?.order_by;
-            tables.push((table, selection));
+            tables.push(OutboxRows {
+                outbox,
+                table,
+                selection,
+            });
         }
         Ok((tables, has_copies))
     }

@@ -118,6 +118,7 @@ impl WalRelay<'_> {
                 config,
                 server: &prepared.server,
                 gaps: &self.gaps,
+                space_limit: &self.space_limit,
                 run_id: &self.run_id,
                 stop,
                 status,
@@ -289,13 +290,11 @@ impl WalRelay<'_> {
         let delivery = self.producer.open(limits, self.status).await?;
         let skips_history = self.config.source.snapshot == SnapshotMode::NoData;
         let snapshot = InitialSnapshot {
-            servers: self.gaps.servers(),
-            source: &self.config.source,
-            filter: self.config.capture.snapshot_filter.as_ref(),
+            config: self.config,
+            gaps: &self.gaps,
             since: rows.awaited_since.filter(|_| skips_history),
             prepared,
-            poison: &self.config.poison,
-            limits: self.config.delivery,
+            space_limit: &self.space_limit,
             stop,
             status: self.status,
             health: DeliveryHealth::new(self.status, Some(&self.schema_guard)),

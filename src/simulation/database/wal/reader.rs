@@ -1,24 +1,18 @@
 //! Read transactions on the simulated PostgreSQL.
 
-use std::ops::Range;
-
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
 use super::Result;
 use super::facts::index_of;
 use super::session::CatalogSession;
-use crate::model::Xid;
 use crate::simulation::options::Sink;
 use crate::simulation::oracle::Row;
 use crate::source::DatabaseError;
-use crate::source::postgres::{SlotReader, SlotSession, written_before};
+use crate::source::postgres::{SlotReader, SlotSession};
 use crate::source::table::{
     FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table, TableReader,
 };
-
-/// More transactions than any run has.
-const MAX_XID: u32 = 100_000;
 
 /// A session that sees a fixed set of rows, each with the ID of its transaction.
 pub(super) struct Reader {
@@ -37,8 +31,8 @@ impl Reader {
     }
 
     fn select(&self, table: &Table, selection: &RowSelection) -> Vec<Row> {
-        let ranges = Vec::from_iter(selection.conditions.iter().map(to_transactions));
-        let is_selected = |xid: u32| ranges.iter().all(|range| range.contains(&xid));
+        let first = selection.conditions.iter().map(first_transaction).max();
+        let is_selected = |xid: u32| xid >= first.unwrap_or_default();
         let table = index_of(table.relation.id);
         let rows = self.rows.iter();
         let rows = rows.filter(|(xid, row)| row.table == table && is_selected(*xid));
@@ -58,14 +52,12 @@ impl Reader {
     }
 }
 
-/// Returns the IDs of the transactions whose rows a condition selects.
-fn to_transactions(condition: &RowCondition) -> Range<u32> {
-    if let RowCondition::SinceTransaction(first) = condition {
-        return first.0..u32::MAX;
-    }
-
-    let end = (0..MAX_XID).find(|end| *condition == written_before(Xid(*end)));
-    0..end.expect("the simulation sets no filter")
+/// Returns the ID of the oldest transaction whose rows a condition selects.
+fn first_transaction(condition: &RowCondition) -> u32 {
+    let RowCondition::SinceTransaction(first) = condition else {
+        unimplemented!("the simulation sets no filter");
+    };
+    first.0
 }
 
 pub(super) fn to_stored(row: &Row) -> StoredRow {
@@ -121,6 +113,22 @@ impl SlotReader for Reader {
 
     async fn has_all_commit_times(&self, _: &Table, _: &RowSelection) -> Result<bool> {
         unimplemented!("the simulated server tracks no commit times")
+    }
+
+    async fn prepare_to_hold(&self, _: usize) -> Result<()> {
+        Ok(())
+    }
+
+    async fn hold(&self, _: &[(Table, RowSelection)]) -> Result<()> {
+        self.round_trip().await
+    }
+
+    async fn read_in_turn(&self) -> Result<()> {
+        unimplemented!("the simulated rows are always held")
+    }
+
+    async fn roll_back(&self) -> Result<()> {
+        unimplemented!("the simulated rows are always held")
     }
 
     async fn end(&self) -> Result<()> {

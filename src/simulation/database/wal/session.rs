@@ -542,6 +542,18 @@ impl SlotSession for CatalogSession {
         Ok(HashMap::new())
     }
 
+    async fn stored_bytes(&self, _: &[RelationId]) -> Result<u64> {
+        Ok(0)
+    }
+
+    async fn backend(&self) -> Result<i32> {
+        unimplemented!("the simulated rows are always held")
+    }
+
+    async fn is_blocking(&self, _: i32) -> Result<bool> {
+        unimplemented!("the simulated rows are always held")
+    }
+
     async fn restored_rows(&self, _: &Table) -> Result<Option<RestoredRows>> {
         Ok(None)
     }

@@ -13,11 +13,14 @@ use crate::source::table::{DeliveredRows, RowCondition, RowSelection, Table};
 
 const COMMIT_TIME: &str = "pg_catalog.pg_xact_commit_timestamp(xmin)";
 
-/// A sequence that caches, cycles or descends does not number rows in order.
+/// A sequence that caches, cycles or descends does not number rows in order. An index serves `ORDER BY` if
+/// it ascends with NULLs last, or is the reverse of that.
 const ORDER_FACTS: &str = "
     SELECT t.id, pg_catalog.current_setting('track_commit_timestamp')::bool,
            EXISTS (SELECT FROM (SELECT t.id UNION SELECT relid::oid FROM pg_catalog.pg_partition_tree(t.id)) AS p (id)
-                   WHERE pg_catalog.pg_stat_get_tuples_updated(p.id) > 0),
+                   JOIN pg_catalog.pg_class c ON c.oid = p.id AND c.relkind <> 'p'
+                   WHERE pg_catalog.pg_stat_get_tuples_updated(p.id) > 0
+                      OR pg_catalog.pg_stat_get_tuples_inserted(p.id) < c.reltuples / 2),
            (SELECT a.attname::text
             FROM (SELECT d.refobjsubid, d.objid FROM pg_catalog.pg_depend d
                   WHERE d.refclassid = 'pg_catalog.pg_class'::regclass AND d.refobjid = t.id
@@ -31,7 +34,13 @@ const ORDER_FACTS: &str = "
             JOIN pg_catalog.pg_attribute a ON a.attrelid = t.id AND a.attnum = n.attnum
             WHERE s.seqcache = 1 AND s.seqincrement > 0 AND NOT s.seqcycle AND a.attnotnull
               AND a.atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype, 'numeric'::regtype)
-            ORDER BY a.attnum LIMIT 1)
+            ORDER BY a.attnum LIMIT 1),
+           ARRAY(SELECT a.attname::text FROM pg_catalog.pg_index i
+                 JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
+                 JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid
+                 JOIN pg_catalog.pg_am m ON m.oid = x.relam
+                 WHERE i.indrelid = t.id AND i.indisvalid AND i.indpred IS NULL AND m.amname = 'btree'
+                   AND i.indoption[0] IN (0, 3))
     FROM pg_catalog.unnest($1::oid[]) AS t (id)";
 
 /// The ways in which the rows of a table can be ordered.
@@ -39,10 +48,13 @@ const ORDER_FACTS: &str = "
 pub(crate) struct OrderFacts {
     /// Whether `track_commit_timestamp` is on.
     pub(crate) has_commit_times: bool,
-    /// Whether the statistics count any update. An update replaces the row's transaction id.
+    /// Whether the statistics count any update, or have missed most inserts, as they do after a failover.
+    /// An update replaces the row's transaction id.
     pub(crate) has_updates: bool,
     /// A column that a sequence numbers in ascending order.
     pub(crate) sequence_column: Option<String>,
+    /// The columns in whose order an index returns all rows.
+    pub(crate) indexed_columns: Vec<String>,
 }
 
 /// Entries for [`RowSelection::order_by`] that no user column can be named.
@@ -53,10 +65,24 @@ impl OrderFacts {
     pub(crate) const TRANSACTION: &str = "xmin";
     /// The number of the statement within its transaction.
     pub(crate) const STATEMENT: &str = "cmin";
+    /// Leaves ties in the order of the preceding column's index, so that nothing has to be sorted.
+    pub(crate) const INDEX: &str = "\0index";
 }
 
-/// Returns the SQL for an entry of [`RowSelection::order_by`].
-pub(super) fn sort_expression(name: &str) -> String {
+/// Returns the clause for [`RowSelection::order_by`], with a leading space.
+pub(super) fn order_by_clause(order_by: &[String]) -> String {
+    let keys = match order_by {
+        [] => return String::new(),
+        [column, last] if last == OrderFacts::INDEX => vec![sort_expression(column)],
+        _ => {
+            let keys = order_by.iter().map(|name| sort_expression(name));
+            keys.chain(["ctid".to_owned()]).collect()
+        }
+    };
+    format!(" ORDER BY {}", keys.join(", "))
+}
+
+fn sort_expression(name: &str) -> String {
     match name {
         OrderFacts::COMMIT => COMMIT_TIME.to_owned(),
         OrderFacts::TRANSACTION => format!("{} DESC", age_sql("xmin")),
@@ -79,6 +105,7 @@ impl Database {
                 has_commit_times: row.get(1),
                 has_updates: row.get(2),
                 sequence_column: row.get(3),
+                indexed_columns: row.get(4),
             };
             (RelationId(row.get(0)), facts)
         };

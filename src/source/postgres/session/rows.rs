@@ -2,6 +2,7 @@
 
 pub(super) mod composite;
 mod newest;
+pub(super) mod series;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,7 +12,7 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use tokio::sync::Mutex;
 
 use super::pages::PageSummary;
-use super::row_order::sort_expression;
+use super::row_order::order_by_clause;
 use crate::model::{Column, ColumnType, TypeOid, Xid, canonical_uuid};
 use crate::source::DatabaseError;
 use crate::source::postgres::database::TextRows;
@@ -20,6 +21,7 @@ use crate::source::postgres::{Database, SourceError};
 use crate::source::table::{
     DeliveredRows, FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table, TableReader,
 };
+use series::Series;
 
 const CURSOR: &str = "outboxd_rows";
 const OPERATION: &str = "reading the outbox table's rows";
@@ -36,6 +38,9 @@ pub struct RowReader {
     has_open_scan: AtomicBool,
     /// Whether the transaction has ended, so that a pooler can use the backend for other clients.
     is_suspended: AtomicBool,
+    /// The name of the cursor from which rows are fetched.
+    cursor: parking_lot::Mutex<String>,
+    series: parking_lot::Mutex<Series>,
 }
 
 impl RowReader {
@@ -64,6 +69,8 @@ impl RowReader {
             unread_rows: Mutex::default(),
             has_open_scan: AtomicBool::new(false),
             is_suspended: AtomicBool::new(false),
+            cursor: CURSOR.to_owned().into(),
+            series: parking_lot::Mutex::default(),
         })
     }
 
@@ -144,7 +151,7 @@ impl RowReader {
         table: &Table,
         selection: &RowSelection,
     ) -> Result<(), SourceError> {
-        let order = selection.order_by_clause();
+        let order = order_by_clause(&selection.order_by);
         self.declare_cursor(table, selection, &order).await
     }
 
@@ -155,7 +162,8 @@ impl RowReader {
         order: &str,
     ) -> Result<(), SourceError> {
         let declare = format!(
-            "DECLARE {CURSOR} NO SCROLL CURSOR WITH HOLD FOR {}{}",
+            "DECLARE {} NO SCROLL CURSOR WITH HOLD FOR {}{}",
+            self.cursor.lock(),
             select_sql(table, table.value_names(), selection),
             order,
         );
@@ -199,13 +207,15 @@ impl RowReader {
     /// Fails if the connection is lost.
     pub async fn fetch(&self, fetch_size: &mut FetchSize) -> Result<Vec<StoredRow>, SourceError> {
         let mut unread_rows = self.unread_rows.lock().await;
+        self.series().ensure_intact()?;
+
         let (mut batch, mut bytes) = (Vec::new(), 0);
         loop {
             let is_resumed = unread_rows.is_some();
             let mut rows = match unread_rows.take() {
                 Some(rows) => rows,
                 None => {
-                    let fetch = format!("FETCH {} FROM {CURSOR}", fetch_size.rows());
+                    let fetch = format!("FETCH {} FROM {}", fetch_size.rows(), self.cursor.lock());
                     self.session.stream_text_rows(OPERATION, &fetch).await?
                 }
             };
@@ -233,9 +243,8 @@ impl RowReader {
     pub async fn close(&self) -> Result<(), SourceError> {
         *self.unread_rows.lock().await = None;
         self.has_open_scan.store(false, Ordering::Relaxed);
-        self.session
-            .execute(OPERATION, &format!("CLOSE {CURSOR}"))
-            .await
+        let close = format!("CLOSE {}", self.cursor.lock());
+        self.session.execute(OPERATION, &close).await
     }
 
     /// Releases the table locks. The next scan sees a new snapshot.
@@ -263,7 +272,10 @@ impl RowReader {
     /// Fails if the connection is lost.
     pub(crate) async fn end(&self) -> Result<(), SourceError> {
         *self.unread_rows.lock().await = None;
-        self.session.commit(OPERATION).await
+        match self.series() {
+            Series::None | Series::InTurn => self.session.commit(OPERATION).await,
+            Series::Held | Series::RolledBack => Ok(()),
+        }
     }
 
     pub(super) fn into_session(self) -> Database {
@@ -298,7 +310,9 @@ impl TableReader for RowReader {
     }
 
     async fn count(&self, table: &Table, selection: &RowSelection) -> Result<u64, DatabaseError> {
-        Ok(self.count_rows(table, selection).await?)
+        let count = self.count_rows(table, selection).await?;
+        self.end_turn().await?;
+        Ok(count)
     }
 
     async fn visit(
@@ -314,7 +328,7 @@ impl TableReader for RowReader {
     }
 
     async fn open(&self, table: &Table, selection: &RowSelection) -> Result<(), DatabaseError> {
-        Ok(self.open_scan(table, selection).await?)
+        Ok(self.open_in_series(table, selection).await?)
     }
 
     async fn open_newest(
@@ -331,7 +345,8 @@ impl TableReader for RowReader {
     }
 
     async fn close(&self) -> Result<(), DatabaseError> {
-        Ok(Self::close(self).await?)
+        Self::close(self).await?;
+        Ok(self.end_turn().await?)
     }
 
     async fn release_locks(&self) -> Result<(), DatabaseError> {
@@ -347,15 +362,6 @@ impl RowSelection {
             true => String::new(),
             false => format!(" WHERE {}", conditions.join(" AND ")),
         }
-    }
-
-    fn order_by_clause(&self) -> String {
-        if self.order_by.is_empty() {
-            return String::new();
-        }
-        let names = self.order_by.iter().map(|name| sort_expression(name));
-        let columns: Vec<String> = names.chain(["ctid".to_owned()]).collect();
-        format!(" ORDER BY {}", columns.join(", "))
     }
 }
 
@@ -432,7 +438,10 @@ mod tests {
     fn selection_quotes_identifiers_and_values() {
         let all_rows = RowSelection::default();
         assert_eq!(
-            (all_rows.where_clause(&[]), all_rows.order_by_clause()),
+            (
+                all_rows.where_clause(&[]),
+                order_by_clause(&all_rows.order_by)
+            ),
             (String::new(), String::new())
         );
         let filtered_rows = RowSelection {
@@ -452,7 +461,10 @@ mod tests {
             filtered_rows.where_clause(&[]),
             r#" WHERE "Id"::text IN ('a', 'b''; DROP') AND "at" >= 'now'"#
         );
-        assert_eq!(filtered_rows.order_by_clause(), r#" ORDER BY "at", ctid"#);
+        assert_eq!(
+            order_by_clause(&filtered_rows.order_by),
+            r#" ORDER BY "at", ctid"#
+        );
     }
 
     #[test]

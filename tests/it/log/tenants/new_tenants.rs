@@ -141,20 +141,6 @@ async fn rows_deleted_before_publication_leave_a_gap_open() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rejected_row_stops_nothing_and_is_reported_as_missing() {
-    let tenants = Tenants::new().await;
-    let outboxd = tenants.setup.start().await;
-    let poison = "INSERT INTO t2.outbox VALUES (gen_random_uuid(), NULL, 't2', 'T', '0');";
-    tenants
-        .run(&[tenants.owned(2), poison.to_owned(), insert(2, 1, 2)])
-        .await;
-    let gap = wait_for_open_gap(&outboxd, "missing").await;
-    assert_eq!(gap.missing, 1, "{gap:?}");
-    assert_eq!(tenants.delivered(2).await, [1, 2]);
-    tenants.assert_delivers(&outboxd, 1).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn without_ownership_printed_sql_and_command_repair_the_gap() {
     let tenants = Tenants::new().await;
     let mut outboxd = tenants.setup.start().await;

@@ -1,0 +1,163 @@
+//! Reads and sends the rows of a snapshot or a backfill, in order, without making the application wait
+//! for a broker or a person (rule R11).
+//!
+//! - `method` decides whether the server sorts and holds a copy of the rows.
+//! - `watch` looks after the reader while it waits.
+//! - `forecast` tells `check` what a snapshot will need.
+
+mod forecast;
+mod method;
+mod watch;
+
+pub(crate) use forecast::check_existing_rows;
+pub(super) use method::{ReadMethod, SpaceLimit};
+pub(super) use watch::ReaderWatch;
+
+use super::row_order::{RowOrder, describe_lack_of_order, time_column};
+use crate::config::PostgresSettings;
+use crate::model::{format_size, quantity};
+use crate::relay::error::Failure;
+use crate::relay::event::scan::{RowScan, ScanActivity, SnapshotSender};
+use crate::source::postgres::{OutboxFacts, SlotReader, SourceError};
+use crate::source::table::{RowSelection, Table};
+
+/// The rows to send from one outbox.
+pub(super) struct OutboxRows<'o> {
+    pub(super) outbox: &'o OutboxFacts,
+    pub(super) table: Table,
+    pub(super) selection: RowSelection,
+}
+
+/// Rows that are ready to be sent.
+pub(super) struct StoredRows<'r> {
+    config: &'r PostgresSettings,
+    reader: &'r dyn SlotReader,
+    tables: Vec<(Table, RowSelection)>,
+    total: u64,
+    /// The reader's server process, if its transaction is still open.
+    open_transaction: Option<i32>,
+}
+
+impl<'r> StoredRows<'r> {
+    /// Orders and counts the rows, and has the server hold them if they are few enough. Does not wait for
+    /// a broker.
+    ///
+    /// # Errors
+    /// After a transient error, the rows must be read from a new snapshot.
+    pub(super) async fn open(
+        config: &'r PostgresSettings,
+        reader: &'r dyn SlotReader,
+        mut outboxes: Vec<OutboxRows<'_>>,
+        limit: &SpaceLimit,
+    ) -> Result<Self, Failure> {
+        let session = reader.session();
+        let ids = Vec::from_iter(outboxes.iter().map(|rows| rows.outbox.table.id));
+        let bytes = session.stored_bytes(&ids).await?;
+        let method = limit.choose(ids.len(), bytes);
+
+        let mut open_transaction = None;
+        if method == ReadMethod::Held {
+            reader.prepare_to_hold(ids.len()).await?;
+        } else {
+            tracing::info!(
+                "Snapshot: reading {} in {} in one transaction, without a sorted copy on the server.",
+                format_size(bytes),
+                quantity(ids.len(), "table", "tables")
+            );
+            open_transaction = Some(session.backend().await?);
+            reader.read_in_turn().await?;
+        }
+
+        let is_ordered = order_rows(config, reader, &mut outboxes, method).await?;
+        let (mut total, mut unordered) = (0, Vec::new());
+        for (rows, is_ordered) in outboxes.iter().zip(is_ordered) {
+            let count = reader.count(&rows.table, &rows.selection).await?;
+            total += count;
+            unordered.extend((count > 1 && !is_ordered).then_some(rows.table.name()));
+        }
+        if let Some(warning) =
+            describe_lack_of_order(config, unordered, method == ReadMethod::OneTransaction)
+        {
+            tracing::warn!("{warning}.");
+        }
+
+        let tables = outboxes
+            .into_iter()
+            .map(|rows| (rows.table, rows.selection));
+        let tables = Vec::from_iter(tables);
+        if method == ReadMethod::Held {
+            let held = reader.hold(&tables).await;
+            held.map_err(|error| limit.learn(error, bytes))?;
+        }
+        Ok(Self {
+            config,
+            reader,
+            tables,
+            total,
+            open_transaction,
+        })
+    }
+
+    /// Sends the rows, and waits until all are acknowledged.
+    pub(super) async fn send(
+        &self,
+        sender: SnapshotSender<'_, '_>,
+        watch: ReaderWatch<'_>,
+        activity: &ScanActivity,
+    ) -> Result<(), Failure> {
+        let tables = self.tables.iter().map(|(table, rows)| (table, rows));
+        let rows = RowScan::new(self.reader, tables, self.config.delivery);
+
+        let transaction = self.open_transaction.map(|backend| (self.reader, backend));
+        let outcome = tokio::select! {
+            biased;
+            error = Box::pin(watch.run(transaction, activity)) => Err(error),
+            outcome = Box::pin(sender.send(rows, Some(self.total), activity)) => outcome,
+        };
+        outcome.map_err(|error| self.explain(error))
+    }
+
+    /// Makes a refusal to sort permanent. Each retry would fill the server's temporary space again.
+    fn explain(&self, error: Failure) -> Failure {
+        let is_sorting =
+            self.open_transaction.is_some() && !self.config.source.snapshot_order.is_empty();
+        match error.into_postgres() {
+            Ok(error) if is_sorting && error.is_lack_of_space() => Failure::Unusable(format!(
+                "the server has no space to sort the rows by outboxd.snapshot.order.by ({error}); create an index \
+                 on those columns, or remove the option"
+            )),
+            Ok(error) => error.into(),
+            Err(other) => other,
+        }
+    }
+}
+
+/// Gives each selection its order, and returns for each whether that follows the order of writing.
+pub(super) async fn order_rows(
+    config: &PostgresSettings,
+    reader: &dyn SlotReader,
+    outboxes: &mut [OutboxRows<'_>],
+    method: ReadMethod,
+) -> Result<Vec<bool>, SourceError> {
+    let ids = Vec::from_iter(outboxes.iter().map(|rows| rows.outbox.table.id));
+    let mut facts = reader.session().order_facts(&ids).await?;
+    let configured = &config.source.snapshot_order;
+
+    let mut is_ordered = Vec::new();
+    for rows in outboxes {
+        let facts = facts.remove(&rows.outbox.table.id).unwrap_or_default();
+        let time = time_column(config, rows.outbox);
+        let order = match method {
+            ReadMethod::Held => {
+                let selected = (&rows.table, &rows.selection);
+                RowOrder::for_rows(reader, selected, configured, facts, time.as_deref()).await?
+            }
+            ReadMethod::OneTransaction => {
+                RowOrder::without_sorting(configured, &facts, time.as_deref())
+            }
+        };
+        is_ordered.push(order.is_recorded);
+        rows.selection.order_by = order.order_by;
+    }
+    Ok(is_ordered)
+}

@@ -1,0 +1,68 @@
+//! What the snapshot of a first start will need from the server, and whether it can keep the order.
+
+use super::method::{ReadMethod, SpaceLimit};
+use crate::config::PostgresSettings;
+use crate::model::finding::Finding;
+use crate::model::{advice, format_size, quantity};
+use crate::relay::wal::row_order::{RowOrder, describe_lack_of_order, time_column};
+use crate::source::postgres::{Database, OutboxFacts, SourceError};
+
+/// Returns the findings for a snapshot of these outboxes, all of which have rows.
+pub(crate) async fn check_existing_rows(
+    database: &Database,
+    config: &PostgresSettings,
+    outboxes: &[&OutboxFacts],
+) -> Result<Vec<Finding>, SourceError> {
+    if outboxes.is_empty() {
+        return Ok(Vec::new());
+    }
+    let ids = Vec::from_iter(outboxes.iter().map(|outbox| outbox.table.id));
+    let bytes = database.stored_bytes(&ids).await?;
+    let method = SpaceLimit::default().choose(ids.len(), bytes);
+
+    let mut facts = database.order_facts(&ids).await?;
+    let configured = &config.source.snapshot_order;
+    let (mut unordered, mut is_sorted) = (Vec::new(), method == ReadMethod::Held);
+    for outbox in outboxes {
+        let facts = facts.remove(&outbox.table.id).unwrap_or_default();
+        let time = time_column(config, outbox);
+        let order = match method {
+            ReadMethod::Held => RowOrder::choose(configured, &facts, time.as_deref()),
+            ReadMethod::OneTransaction => {
+                RowOrder::without_sorting(configured, &facts, time.as_deref())
+            }
+        };
+        unordered.extend((!order.is_recorded).then_some(&outbox.table.name));
+        is_sorted |= (configured.first()).is_some_and(|it| !facts.indexed_columns.contains(it));
+    }
+
+    let tables = quantity(ids.len(), "table", "tables");
+    let rows = format!("{} in {tables}", format_size(bytes));
+    // The sort and the copy exist side by side.
+    let space = format_size(2 * bytes);
+    let need = match method {
+        ReadMethod::Held => Finding::ok(format!(
+            "The snapshot has the server sort and hold {rows}, which needs up to about {space} of temporary space."
+        )),
+        ReadMethod::OneTransaction if is_sorted => Finding::warning(
+            format!(
+                "The snapshot reads {rows} in one transaction. Sorting them by outboxd.snapshot.order.by needs up \
+                 to about {} of temporary space.",
+                format_size(bytes)
+            ),
+            advice(
+                "create an index on those columns, or make sure that the server's disk has that space",
+            ),
+        ),
+        ReadMethod::OneTransaction => Finding::warning(
+            format!(
+                "The snapshot reads {rows} in one transaction, which needs no temporary space, but delays vacuum \
+                 and the outbox's migrations while it runs."
+            ),
+            advice("run no migration of the outbox until the snapshot is complete"),
+        ),
+    };
+
+    let lack = describe_lack_of_order(config, unordered, method == ReadMethod::OneTransaction);
+    Ok([need].into_iter().chain(lack).collect())
+}
