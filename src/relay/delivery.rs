@@ -233,11 +233,6 @@ impl Delivery {
         ])
     }
 
-    /// Sets the stall reason. It applies until a record is acknowledged or a probe replaces it.
-    pub(super) fn set_stall_reason(&self, reason: Problem) {
-        self.broker_health.set_reason(reason);
-    }
-
     /// Records that the current row's event ends this attempt. Later attempts report the reason
     /// until its transaction is confirmed.
     pub(super) fn on_rejected(&mut self, reason: Problem) {

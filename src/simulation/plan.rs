@@ -128,6 +128,10 @@ fn can_occur(fault: Fault, options: Options) -> bool {
             options.source == Source::Wal
         }
         Fault::NewTableList => options.source == Source::Wal || options.tables > 1,
+        // Without a running instance, the skip of a snapshot's row needs a real server.
+        Fault::OversizedEvent | Fault::UnroutableEvent => {
+            options.has_dead_letters || !options.has_snapshot || !options.exits_on_fatal
+        }
         _ => fault.kind() != Kind::Consequence,
     }
 }

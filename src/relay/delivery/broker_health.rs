@@ -107,7 +107,7 @@ impl BrokerHealth {
     }
 
     /// Sets the reason delivery is stalled, such as unresponsive brokers.
-    pub(crate) fn set_reason(&self, reason: Problem) {
+    pub(super) fn set_reason(&self, reason: Problem) {
         self.set(&mut self.state(), Some(reason));
     }
 

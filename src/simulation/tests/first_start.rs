@@ -257,7 +257,8 @@ fn rejected_event_in_the_stream_holds_back_its_key_in_a_repeated_backfill() {
         run.commit_each(&[rejected, in_second_table("b")]).await;
         run.crash().await;
         run.set_broker_down(false);
-        let is_blocked = || !run.instance().status.blockers().is_empty();
+        let is_blocked =
+            || run.cause() == Some(Cause::EventRejected) && run.stored("claims").contains(&1);
         run.wait_until("it is blocked", is_blocked).await;
         assert_eq!(run.first_copies("claims"), [0, 1]);
 

@@ -186,7 +186,7 @@ async fn row_with_a_rejected_dead_letter_blocks_the_snapshot_but_not_a_smart_shu
     let mut setup = setup(&database);
     setup.set("outboxd.poison.policy", "dead-letter");
     setup.set("outboxd.poison.topic", &dead_letter_topic);
-    let mut outboxd = setup.spawn();
+    let outboxd = setup.spawn();
     wait_for_bad_row(&setup, &outboxd).await;
     assert_eq!(
         counts(&database),

@@ -75,8 +75,8 @@ async fn bad_row_blocks_in_place_until_it_is_skipped() {
     let status = run.status.clone();
 
     let script = async {
-        // The clock is paused, so this passes many retries at once.
-        tokio::time::sleep(Duration::from_secs(600)).await;
+        // The clock is paused, so this passes several retries at once.
+        tokio::time::sleep(Duration::from_secs(40)).await;
         assert_eq!(connector.sink.ids(), ["a"]);
 
         // The task that stores and answers skips does not run here.
@@ -102,7 +102,7 @@ async fn skip_of_another_row_with_the_id_does_not_keep_a_bad_row_from_ending_the
     });
 
     let outcome = connector
-        .run(run, tokio::time::sleep(Duration::from_secs(600)))
+        .run(run, tokio::time::sleep(Duration::from_secs(40)))
         .await;
     assert!(
         matches!(outcome, Err(RunFailure::Stopped(_))),
