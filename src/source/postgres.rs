@@ -90,6 +90,7 @@ pub(crate) use session::removal::{CommentedPublication, state_removal_sql};
 pub(crate) use session::restored::RestoredRows;
 pub(crate) use session::row_order::OrderFacts;
 pub use session::rows::RowReader;
+pub(crate) use session::rows::series::StoredSize;
 pub(crate) use session::sampling::Sampler;
 pub(crate) use session::slot::{slot_creation_sql, slot_creation_statement};
 pub(crate) use session::slot_conversion::{create_conversion_copy, replace_with_conversion_copy};

@@ -2,7 +2,7 @@
 //!
 //! Its rows can differ each time they are read, so nothing is assumed to be sent already. The
 //! position at which it is due stays stored until every row is acknowledged. An interrupted snapshot
-//! therefore starts again, and the log still supplies the rows that were deleted meanwhile.
+//! therefore starts again. Of the rows that were deleted meanwhile, the log supplies only the newer ones.
 
 use super::planner::{ChangePlanner, to_failure};
 use crate::model::quantity;

@@ -131,7 +131,7 @@ impl Gaps {
         &self.0.store
     }
 
-    pub(in crate::relay) fn source(&self) -> &SourceOptions {
+    fn source(&self) -> &SourceOptions {
         &self.0.config.source
     }
 

@@ -43,8 +43,10 @@ impl RowOrder {
         let (keys, guess) = match (sequence, time_column) {
             _ if !configured.is_empty() => (configured.iter().map(String::as_str).collect(), None),
             _ if facts.has_commit_times && !facts.has_updates => {
-                let within_transaction = sequence.unwrap_or(statement);
-                (vec![OrderFacts::COMMIT, within_transaction], None)
+                // A restore or a rewrite gives all rows one commit time and one statement.
+                let within_transaction = sequence.or(time_column);
+                let keys = [OrderFacts::COMMIT].into_iter().chain(within_transaction);
+                (keys.chain([statement]).collect(), None)
             }
             (Some(sequence), _) => (vec![sequence], None),
             (None, Some(time)) if facts.has_updates => (
@@ -123,7 +125,7 @@ pub(super) fn describe_lack_of_order(
             format!(
                 "The rows of {names} are too many to sort, and no index has the order in which they were written"
             ),
-            "before the snapshot, create an index on a serial column or on the creation time",
+            "before the snapshot, create an ascending index on only a serial column or the creation time",
         )
     } else {
         (
@@ -159,8 +161,22 @@ mod tests {
         let commit = OrderFacts::COMMIT;
         // Commit times, updates, sequence column, time column; the order, and whether it is a guess.
         for (has_commit_times, has_updates, sequence, time, expected, is_guess) in [
-            (true, false, Some("n"), None, vec![commit, "n"], false),
-            (true, false, None, Some("at"), vec![commit, "cmin"], false),
+            (
+                true,
+                false,
+                Some("n"),
+                None,
+                vec![commit, "n", "cmin"],
+                false,
+            ),
+            (
+                true,
+                false,
+                None,
+                Some("at"),
+                vec![commit, "at", "cmin"],
+                false,
+            ),
             (true, true, Some("n"), Some("at"), vec!["n"], false),
             (
                 false,

@@ -12,9 +12,10 @@ use crate::ops;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::Failure;
 use crate::relay::event::scan::{ScanActivity, SnapshotSender};
-use crate::relay::gaps::wal::Gaps;
 use crate::relay::stop::Stop;
-use crate::source::postgres::{OutboxFacts, SlotReader, SlotSession, SourceError, StreamFacts};
+use crate::source::postgres::{
+    OutboxFacts, SlotReader, SlotServer, SlotSession, SourceError, StreamFacts,
+};
 use crate::translate::EventTranslator;
 use selection::{select_rows, sort_outboxes};
 
@@ -23,7 +24,7 @@ use selection::{select_rows, sort_outboxes};
 /// attempt after an interruption sends the rows again. It keeps the first attempt's position.
 pub(super) struct InitialSnapshot<'c> {
     pub(super) config: &'c PostgresSettings,
-    pub(super) gaps: &'c Gaps,
+    pub(super) servers: &'c dyn SlotServer,
     /// The oldest transaction whose rows are sent, if `snapshot.mode=no_data` leaves out the others.
     pub(super) since: Option<Xid>,
     pub(super) prepared: &'c PreparedStream,
@@ -190,8 +191,10 @@ impl InitialSnapshot<'_> {
         let (source, session) = (&config.source, reader.session());
 
         let open = Box::pin(async {
-            let servers = self.gaps.servers();
-            let observer = servers.connect(source, Some(&self.prepared.server)).await?;
+            let observer = self
+                .servers
+                .connect(source, Some(&self.prepared.server))
+                .await?;
             let stream = self.inspect_outboxes(&*observer).await?;
             let claimant = session.slot_claimant(&source.slot).await?;
 
@@ -224,8 +227,8 @@ impl InitialSnapshot<'_> {
         let watch = ReaderWatch {
             observer: &*observer,
             claimant,
-            gaps: self.gaps,
-            status,
+            servers: self.servers,
+            source,
         };
         let sender = SnapshotSender {
             config,

@@ -52,8 +52,8 @@ impl<'r> StoredRows<'r> {
     ) -> Result<Self, Failure> {
         let session = reader.session();
         let ids = Vec::from_iter(outboxes.iter().map(|rows| rows.outbox.table.id));
-        let bytes = session.stored_bytes(&ids).await?;
-        let method = limit.choose(ids.len(), bytes);
+        let size = session.stored_size(&ids).await?;
+        let method = limit.choose(size);
 
         let mut open_transaction = None;
         if method == ReadMethod::Held {
@@ -61,7 +61,7 @@ impl<'r> StoredRows<'r> {
         } else {
             tracing::info!(
                 "Snapshot: reading {} in {} in one transaction, without a sorted copy on the server.",
-                format_size(bytes),
+                format_size(size.bytes),
                 quantity(ids.len(), "table", "tables")
             );
             open_transaction = Some(session.backend().await?);
@@ -87,7 +87,7 @@ impl<'r> StoredRows<'r> {
         let tables = Vec::from_iter(tables);
         if method == ReadMethod::Held {
             let held = reader.hold(&tables).await;
-            held.map_err(|error| limit.learn(error, bytes))?;
+            held.map_err(|error| limit.learn(error, size.bytes))?;
         }
         Ok(Self {
             config,

@@ -14,8 +14,8 @@ use super::{
     Addition, CatalogWrites, Database, Facts, FirstStartFacts, Horizon, Inbound, LastInspection,
     Observation, OrderFacts, RecordedSlot, ReplicationStream, RestoredRows, RouteStats, RowReader,
     Server, SlotFacts, SlotOwner, SlotReader, SnapshotSession, SourceError, SourceOptions,
-    Standbys, StateComments, StreamFacts, SystemIdentity, TableHistories, TimelineSwitch,
-    TupleVersion, VersionVisitor, lock_wait,
+    Standbys, StateComments, StoredSize, StreamFacts, SystemIdentity, TableHistories,
+    TimelineSwitch, TupleVersion, VersionVisitor, lock_wait,
 };
 use crate::model::{
     Column, ConnectorIdentity, Lsn, Relation, RelationId, SlotName, TableFacts, TableName,
@@ -284,7 +284,7 @@ slot_session! {
         // Snapshots and backfills
         fn outboxes_with_data<'o>(outboxes: &'o [OutboxFacts]) -> Vec<&'o OutboxFacts>;
         fn count_rows(table: &CapturedTable, limit: i64) -> i64;
-        fn stored_bytes(tables: &[RelationId]) -> u64;
+        fn stored_size(tables: &[RelationId]) -> StoredSize;
         fn backend() -> i32;
         fn is_blocking(backend: i32) -> bool;
         fn begin_addition<'o>(options: &SourceOptions, outboxes: &[&'o OutboxFacts]) -> Option<Addition<'o>>;

@@ -40,8 +40,8 @@ impl Backfiller<'_> {
         let watch = ReaderWatch {
             observer: &*observer,
             claimant: None,
-            gaps: self.gaps,
-            status,
+            servers: self.gaps.servers(),
+            source: &config.source,
         };
 
         let mut producer = Producer::new(&config.sink);

@@ -291,7 +291,7 @@ impl WalRelay<'_> {
         let skips_history = self.config.source.snapshot == SnapshotMode::NoData;
         let snapshot = InitialSnapshot {
             config: self.config,
-            gaps: &self.gaps,
+            servers: self.gaps.servers(),
             since: rows.awaited_since.filter(|_| skips_history),
             prepared,
             space_limit: &self.space_limit,

@@ -17,12 +17,12 @@ pub(crate) async fn check_existing_rows(
         return Ok(Vec::new());
     }
     let ids = Vec::from_iter(outboxes.iter().map(|outbox| outbox.table.id));
-    let bytes = database.stored_bytes(&ids).await?;
-    let method = SpaceLimit::default().choose(ids.len(), bytes);
+    let size = database.stored_size(&ids).await?;
+    let (method, bytes) = (SpaceLimit::default().choose(size), size.bytes);
 
     let mut facts = database.order_facts(&ids).await?;
     let configured = &config.source.snapshot_order;
-    let (mut unordered, mut is_sorted) = (Vec::new(), method == ReadMethod::Held);
+    let mut unordered = Vec::new();
     for outbox in outboxes {
         let facts = facts.remove(&outbox.table.id).unwrap_or_default();
         let time = time_column(config, outbox);
@@ -33,7 +33,6 @@ pub(crate) async fn check_existing_rows(
             }
         };
         unordered.extend((!order.is_recorded).then_some(&outbox.table.name));
-        is_sorted |= (configured.first()).is_some_and(|it| !facts.indexed_columns.contains(it));
     }
 
     let tables = quantity(ids.len(), "table", "tables");
@@ -44,14 +43,14 @@ pub(crate) async fn check_existing_rows(
         ReadMethod::Held => Finding::ok(format!(
             "The snapshot has the server sort and hold {rows}, which needs up to about {space} of temporary space."
         )),
-        ReadMethod::OneTransaction if is_sorted => Finding::warning(
+        ReadMethod::OneTransaction if !configured.is_empty() => Finding::warning(
             format!(
-                "The snapshot reads {rows} in one transaction. Sorting them by outboxd.snapshot.order.by needs up \
-                 to about {} of temporary space.",
+                "The snapshot reads {rows} in one transaction. Unless an index has the order of \
+                 outboxd.snapshot.order.by, sorting them needs up to about {} of temporary space.",
                 format_size(bytes)
             ),
             advice(
-                "create an index on those columns, or make sure that the server's disk has that space",
+                "make sure that there is such an index, or that the server's disk has that space",
             ),
         ),
         ReadMethod::OneTransaction => Finding::warning(

@@ -5,11 +5,12 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::model::scale_limit;
-use crate::source::postgres::SourceError;
+use crate::source::postgres::{SourceError, StoredSize};
 
-/// The most that is held: the size of the tables, and their number. Each has a cursor with a buffer.
+/// The most that is held: the size of the tables, and their number. All are locked at once, and each
+/// has a cursor with a buffer.
 const MAX_HELD_BYTES: usize = 1 << 30;
-const MAX_HELD_TABLES: usize = 1000;
+const MAX_HELD_TABLES: u64 = 1000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::relay) enum ReadMethod {
@@ -29,8 +30,8 @@ impl Default for SpaceLimit {
 }
 
 impl SpaceLimit {
-    pub(in crate::relay::wal) fn choose(&self, tables: usize, bytes: u64) -> ReadMethod {
-        if tables <= MAX_HELD_TABLES && bytes <= self.0.load(Ordering::Relaxed) {
+    pub(in crate::relay::wal) fn choose(&self, size: StoredSize) -> ReadMethod {
+        if size.tables <= MAX_HELD_TABLES && size.bytes <= self.0.load(Ordering::Relaxed) {
             ReadMethod::Held
         } else {
             ReadMethod::OneTransaction
@@ -56,6 +57,10 @@ mod tests {
     use super::ReadMethod::{Held, OneTransaction};
     use super::*;
 
+    fn size(tables: u64, bytes: u64) -> StoredSize {
+        StoredSize { tables, bytes }
+    }
+
     fn server_error(code: &str) -> SourceError {
         SourceError::Server {
             doing: "holding",
@@ -71,9 +76,9 @@ mod tests {
         let limit = SpaceLimit::default();
         let bytes = scale_limit(MAX_HELD_BYTES) as u64;
 
-        assert_eq!(limit.choose(MAX_HELD_TABLES, bytes), Held);
-        assert_eq!(limit.choose(MAX_HELD_TABLES + 1, 1), OneTransaction);
-        assert_eq!(limit.choose(1, bytes + 1), OneTransaction);
+        assert_eq!(limit.choose(size(MAX_HELD_TABLES, bytes)), Held);
+        assert_eq!(limit.choose(size(MAX_HELD_TABLES + 1, 1)), OneTransaction);
+        assert_eq!(limit.choose(size(1, bytes + 1)), OneTransaction);
     }
 
     #[test]
@@ -86,8 +91,8 @@ mod tests {
             let limit = SpaceLimit::default();
             assert!(limit.learn(server_error(code), 1000).class().is_transient());
 
-            assert_eq!(limit.choose(1, 900), expected, "{code}");
-            assert_eq!(limit.choose(1, 100), Held, "{code}");
+            assert_eq!(limit.choose(size(1, 900)), expected, "{code}");
+            assert_eq!(limit.choose(size(1, 100)), Held, "{code}");
         }
     }
 }

@@ -6,12 +6,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::model::scale_interval;
-use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
 use crate::relay::event::scan::ScanActivity;
-use crate::relay::gaps::wal::Gaps;
 use crate::source::advisory::Advisory;
-use crate::source::postgres::{SlotReader, SlotSession, SourceError};
+use crate::source::postgres::{SlotReader, SlotServer, SlotSession, SourceError, SourceOptions};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// This is less than the time after which the server ends the session of an unreachable client.
@@ -21,8 +19,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 const MIN_WAIT: Duration = Duration::from_secs(2);
 /// The time for which a transaction may wait, and so keep vacuum from removing any table's dead rows.
 const MAX_TRANSACTION_WAIT: Duration = Duration::from_secs(300);
-/// The interval between the searches for a skip or a shutdown during a wait.
-const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval between the checks for a shutdown during a wait.
+const SHUTDOWN_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(in crate::relay::wal) struct ReaderWatch<'w> {
     /// Another session than the reader's, which can have unread rows.
@@ -30,8 +28,8 @@ pub(in crate::relay::wal) struct ReaderWatch<'w> {
     /// The reader's server process, if its claim on the slot is what excludes other instances. Once that
     /// is lost, one of them can stream newer changes, which these rows would then follow.
     pub(in crate::relay::wal) claimant: Option<i32>,
-    pub(in crate::relay::wal) gaps: &'w Gaps,
-    pub(in crate::relay::wal) status: &'w ConnectorStatus,
+    pub(in crate::relay::wal) servers: &'w dyn SlotServer,
+    pub(in crate::relay::wal) source: &'w SourceOptions,
 }
 
 impl ReaderWatch<'_> {
@@ -43,7 +41,7 @@ impl ReaderWatch<'_> {
         activity: &ScanActivity,
     ) -> Failure {
         let mut wait = Wait::new(activity);
-        let mut searched_at = Instant::now();
+        let mut checked_at = Instant::now();
         loop {
             sleep(scale_interval(CHECK_INTERVAL)).await;
             let check = async {
@@ -54,10 +52,10 @@ impl ReaderWatch<'_> {
                     transaction = None;
                 }
 
-                let is_search_due = searched_at.elapsed() >= scale_interval(SEARCH_INTERVAL);
-                if wait.duration() >= MIN_WAIT && is_search_due {
-                    self.search().await?;
-                    searched_at = Instant::now();
+                let is_due = checked_at.elapsed() >= scale_interval(SHUTDOWN_CHECK_INTERVAL);
+                if wait.duration() >= MIN_WAIT && is_due {
+                    self.check_shutdown().await?;
+                    checked_at = Instant::now();
                 }
                 Ok::<_, SourceError>(())
             };
@@ -73,7 +71,7 @@ impl ReaderWatch<'_> {
     }
 
     async fn check_claim(&self) -> Result<(), SourceError> {
-        let slot = &self.gaps.source().slot;
+        let slot = &self.source.slot;
         if self.claimant.is_some() && self.observer.slot_claimant(slot).await? != self.claimant {
             let reason = "the snapshot's database session has ended";
             return Err(SourceError::NotYet(reason.to_owned()));
@@ -108,26 +106,16 @@ impl ReaderWatch<'_> {
 
         reader.roll_back().await?;
         tracing::warn!(
-            "The snapshot cannot continue at present. Its transaction was rolled back, because {reason}. It will \
-             begin again, and rows that are deleted until then will not be sent."
+            "The snapshot cannot continue at present. Its transaction was rolled back, because {reason}. If rows \
+             are still unread, it will begin again, without those that have been deleted by then."
         );
         Ok(true)
     }
 
-    /// Takes over the skips that a command has stored.
-    ///
-    /// # Errors
     /// Fails if a smart shutdown is waiting for the sessions to end.
-    async fn search(&self) -> Result<(), SourceError> {
-        let (servers, server) = (self.gaps.servers(), self.observer.server());
-        servers
-            .check_accepts_connections(self.gaps.source(), server)
-            .await?;
-
-        if let Ok(state) = self.gaps.store().read(self.observer).await {
-            state.stored.gaps.recall_skips(self.status);
-        }
-        Ok(())
+    async fn check_shutdown(&self) -> Result<(), SourceError> {
+        let (source, server) = (self.source, self.observer.server());
+        self.servers.check_accepts_connections(source, server).await
     }
 }
 

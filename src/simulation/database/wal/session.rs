@@ -23,7 +23,8 @@ use crate::source::postgres::{
     Addition, CapturedTable, CatalogWrites, Comment, Database, Facts, FirstStartFacts, Horizon,
     LastInspection, Observation, OrderFacts, OutboxFacts, RecordedSlot, RestoredRows, RouteStats,
     Server, SlotFacts, SlotOwner, SlotReader, SlotSession, SourceError, SourceOptions, Standbys,
-    StateComments, StreamFacts, TableHistories, TupleVersion, VersionVisitor, WaitReporter,
+    StateComments, StoredSize, StreamFacts, TableHistories, TupleVersion, VersionVisitor,
+    WaitReporter,
 };
 use crate::source::table::{RowCondition, Table};
 
@@ -542,8 +543,8 @@ impl SlotSession for CatalogSession {
         Ok(HashMap::new())
     }
 
-    async fn stored_bytes(&self, _: &[RelationId]) -> Result<u64> {
-        Ok(0)
+    async fn stored_size(&self, _: &[RelationId]) -> Result<StoredSize> {
+        Ok(StoredSize::default())
     }
 
     async fn backend(&self) -> Result<i32> {

@@ -13,8 +13,8 @@ use crate::source::table::{DeliveredRows, RowCondition, RowSelection, Table};
 
 const COMMIT_TIME: &str = "pg_catalog.pg_xact_commit_timestamp(xmin)";
 
-/// A sequence that caches, cycles or descends does not number rows in order. An index serves `ORDER BY` if
-/// it ascends with NULLs last, or is the reverse of that.
+/// A sequence that caches, cycles or descends does not number rows in order. An index keeps ties in
+/// physical order only if it ascends, and has no other column.
 const ORDER_FACTS: &str = "
     SELECT t.id, pg_catalog.current_setting('track_commit_timestamp')::bool,
            EXISTS (SELECT FROM (SELECT t.id UNION SELECT relid::oid FROM pg_catalog.pg_partition_tree(t.id)) AS p (id)
@@ -40,7 +40,7 @@ const ORDER_FACTS: &str = "
                  JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid
                  JOIN pg_catalog.pg_am m ON m.oid = x.relam
                  WHERE i.indrelid = t.id AND i.indisvalid AND i.indpred IS NULL AND m.amname = 'btree'
-                   AND i.indoption[0] IN (0, 3))
+                   AND i.indnkeyatts = 1 AND i.indoption[0] = 0)
     FROM pg_catalog.unnest($1::oid[]) AS t (id)";
 
 /// The ways in which the rows of a table can be ordered.
@@ -65,7 +65,8 @@ impl OrderFacts {
     pub(crate) const TRANSACTION: &str = "xmin";
     /// The number of the statement within its transaction.
     pub(crate) const STATEMENT: &str = "cmin";
-    /// Leaves ties in the order of the preceding column's index, so that nothing has to be sorted.
+    /// Leaves ties in the order of the preceding column's index, so that nothing is sorted. A whole table
+    /// can tie, if it has gained the column later.
     pub(crate) const INDEX: &str = "\0index";
 }
 

@@ -2,7 +2,7 @@
 
 pub(super) mod composite;
 mod newest;
-pub(super) mod series;
+pub(in crate::source::postgres) mod series;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -137,8 +137,9 @@ impl Database {
     ) -> Result<Vec<&'o OutboxFacts>, SourceError> {
         let ids: Vec<u32> = outboxes.iter().map(|outbox| outbox.table.id.0).collect();
         // The size of a partitioned table is that of its partitions, which may be locked.
+        // A table that has just been replaced has no size, and must not pass for empty.
         let sql = "SELECT oid FROM pg_catalog.pg_class
-                   WHERE oid = ANY ($1) AND (relkind = 'p' OR pg_catalog.pg_relation_size(oid) > 0)";
+                   WHERE oid = ANY ($1) AND (relkind = 'p' OR pg_catalog.pg_relation_size(oid) IS DISTINCT FROM 0)";
         let rows = self
             .query("inspecting the outbox tables", sql, &[&ids])
             .await?;

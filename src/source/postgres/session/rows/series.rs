@@ -23,6 +23,15 @@ const MIN_MEMORY_KB: usize = 64;
 /// Rolling back to this savepoint releases the table locks, and keeps the snapshot.
 const SAVEPOINT: &str = "outboxd_unlocked";
 
+/// The size of some outboxes.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct StoredSize {
+    /// Their number, in which each partition counts, because it has locks of its own.
+    pub(crate) tables: u64,
+    /// This includes the values that are stored out of line.
+    pub(crate) bytes: u64,
+}
+
 /// How a reader scans its tables.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Series {
@@ -130,13 +139,15 @@ impl RowReader {
         *self.cursor.lock() = format!("{CURSOR}_{}", table.relation.id.0);
     }
 
-    /// Compares the catalog's rows, which are read as of the snapshot, with the current files and names.
+    /// Compares the catalog's rows, which are read as of the snapshot, with the current files,
+    /// partitions and names.
     async fn ensure_not_rewritten(&self, tables: &[&Table]) -> Result<(), SourceError> {
         let ids = Vec::from_iter(tables.iter().map(|table| table.relation.id));
         let names = Vec::from_iter(tables.iter().map(|table| table.quoted()));
         let sql = format!(
             "{PARTITIONS} SELECT outbox FROM partitions JOIN pg_catalog.pg_class c ON c.oid = rel
              WHERE c.relfilenode <> pg_catalog.pg_relation_filenode(rel)
+                OR (c.relispartition AND rel NOT IN (SELECT relid FROM pg_catalog.pg_partition_tree(outbox)))
              UNION SELECT id FROM unnest($1::oid[], $2::text[]) AS t (id, name) WHERE name::regclass <> id"
         );
         let rows = self
@@ -157,16 +168,21 @@ impl RowReader {
 }
 
 impl Database {
-    /// Returns the size of these tables, with their partitions and the values that are stored out of line.
-    pub(crate) async fn stored_bytes(&self, tables: &[RelationId]) -> Result<u64, SourceError> {
+    pub(crate) async fn stored_size(
+        &self,
+        tables: &[RelationId],
+    ) -> Result<StoredSize, SourceError> {
         let sql = format!(
-            "{PARTITIONS} SELECT COALESCE(sum(pg_catalog.pg_relation_size(file)), 0)::int8
+            "{PARTITIONS} SELECT count(DISTINCT rel), COALESCE(sum(pg_catalog.pg_relation_size(file)), 0)::int8
              FROM partitions JOIN pg_catalog.pg_class c ON c.oid = rel,
                   unnest(ARRAY[rel, NULLIF(c.reltoastrelid, 0)]) AS file"
         );
         let operation = "measuring the outbox tables";
         let row = self.query_one(operation, &sql, &[&oids(tables)]).await?;
-        Ok(row.get::<_, i64>(0).unsigned_abs())
+        Ok(StoredSize {
+            tables: row.get::<_, i64>(0).unsigned_abs(),
+            bytes: row.get::<_, i64>(1).unsigned_abs(),
+        })
     }
 
     /// Returns whether another session waits for the transaction of this server process.
