@@ -60,6 +60,8 @@ impl MySqlSettings {
             start: binlog.start,
             position_table: binlog.position_table,
             column_names: binlog.column_names,
+            snapshot_filter: binlog.snapshot_filter,
+            snapshot_order: binlog.snapshot_order,
         }
     }
 }

@@ -103,6 +103,10 @@ pub(crate) struct BinlogSettings {
     /// The table for the position, or `None` for Kafka Connect's offsets topic.
     pub(crate) position_table: Option<TableName>,
     pub(crate) column_names: ColumnNames,
+    /// The rows that a snapshot sends (`outboxd.snapshot.filter`).
+    pub(crate) snapshot_filter: Option<Predicate>,
+    /// The sort columns for stored rows (`outboxd.snapshot.order.by`).
+    pub(crate) snapshot_order: Vec<String>,
 }
 
 impl Default for BinlogSettings {
@@ -112,6 +116,8 @@ impl Default for BinlogSettings {
             start: BinlogStart::Snapshot,
             position_table: None,
             column_names: ColumnNames::default(),
+            snapshot_filter: None,
+            snapshot_order: Vec::new(),
         }
     }
 }

@@ -10,7 +10,7 @@
 //! - `predecessor` finds them again after the connector or its topic was renamed.
 //! - `abandoned` finds the position that a switch to polling has left behind.
 //! - `writer` stores both in the right order, and `recorder` decides when.
-//! - `snapshot` sends the rows that predate the position.
+//! - `snapshot` sends the rows that predate the position, in the order that `row_order` chooses.
 //! - `obstacle` reports the unreadable places in the log, at which delivery stops.
 //! - `planner` registers the source's tables with the translator.
 //! - `preflight` runs the source's checks, for `check`, `run` and the other commands.
@@ -34,6 +34,7 @@ mod predecessor;
 mod preflight;
 mod progress;
 mod recorder;
+pub(super) mod row_order;
 mod scan;
 mod skip;
 mod snapshot;

@@ -71,6 +71,11 @@ pub(crate) trait ChangeSource: Send + Sync {
     /// Returns what `snapshot.mode` says about the rows that a table has when it is first listed.
     fn earlier_rows(&self) -> EarlierRows;
 
+    /// Returns the columns by which stored rows are to be sorted (`outboxd.snapshot.order.by`).
+    fn configured_order(&self) -> &[String] {
+        &[]
+    }
+
     /// Opens a session, which reads nothing until it is told where to start.
     async fn connect(&self) -> Result<Box<dyn ChangeSession>>;
 

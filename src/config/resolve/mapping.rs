@@ -148,7 +148,7 @@ fn predicate(
 }
 
 /// Parses comma-separated column names, which may be quoted as in SQL.
-fn column_list(reader: &ConfigReader<'_>, key: &str) -> Vec<String> {
+pub(super) fn column_list(reader: &ConfigReader<'_>, key: &str) -> Vec<String> {
     let names = reader.text(key).unwrap_or_default().split(',');
     let names = names.map(|name| name.trim().trim_matches(['"', '`', '[', ']']));
     let names = names.filter(|name| !name.is_empty());

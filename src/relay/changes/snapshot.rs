@@ -32,11 +32,21 @@ impl SnapshotTables {
         let rows = source.open_snapshot(position).await?;
 
         let mut outboxes = Vec::new();
-        for (table, selection) in rows.tables() {
+        for (table, mut selection) in rows.tables() {
             let is_wanted = backfill.is_none_or(|gap| gap.covers(table.name()));
             if is_wanted && planner.register(&table).map_err(to_failure)?.is_some() {
+                if backfill.is_some() {
+                    // The filter is for the rows that predate the connector.
+                    selection.conditions.clear();
+                }
                 outboxes.push((table, selection));
             }
+        }
+
+        let unordered = super::row_order::sort(&mut outboxes, &*rows, source, planner).await?;
+        // A preview has no position, and sends nothing.
+        if position.is_some() {
+            super::row_order::warn_of_unordered(&unordered);
         }
         Ok(Self { rows, outboxes })
     }

@@ -3,6 +3,7 @@
 mod coverage;
 mod gaps;
 mod obstacles;
+mod row_order;
 mod snapshots;
 mod stored_formats;
 mod stores;

@@ -2,12 +2,11 @@
 
 use super::selection::SelectionColumns;
 use super::{Replay, SelectedRows, Selection};
-use crate::config::Settings;
 use crate::relay::changes::ChangeConfig;
+use crate::relay::changes::row_order::{OrderSources, RowOrder};
 use crate::relay::error::Failure;
 use crate::relay::event::translation::build_translator;
-use crate::source::changes::StoredTables;
-use crate::source::table::{OutboxFacts, RowSelection};
+use crate::source::table::{RowSelection, Table};
 
 /// Finds the selected events in the captured tables.
 pub(super) async fn find(
@@ -33,7 +32,18 @@ pub(super) async fn find(
         };
         let id = column_name(plan.id_column()).unwrap_or_default();
         let key = column_name(plan.key_column()).unwrap_or_default();
-        let mut rows = select_rows(config, selection, &*database, outbox, &id, &key).await?;
+
+        let table = outbox.to_table();
+        let time_column = selection.time_column.as_deref();
+        let sources = OrderSources {
+            configured: source.configured_order(),
+            detected: database.row_order(&outbox, &key).await?,
+            time_column: time_column.or(config.router.timestamp_column.as_deref()),
+            id_column: &id,
+        };
+        let order = RowOrder::choose(&table, sources);
+        let mut rows = select_rows(selection, table, order, &id, &key)?;
+
         let used = (0..relation.columns.len()).filter(|index| plan.uses_column(*index));
         let used = used.filter_map(column_name).chain(rows.time_column.clone());
         let used = used.chain(rows.selection.order_by.clone()).collect();
@@ -51,51 +61,32 @@ pub(super) async fn find(
     Replay::from_tables(config, origin, reader, tables).await
 }
 
-async fn select_rows(
-    config: &Settings,
+fn select_rows(
     selection: &Selection,
-    database: &dyn StoredTables,
-    outbox: OutboxFacts,
+    table: Table,
+    order: RowOrder,
     id: &str,
     key: &str,
 ) -> Result<SelectedRows, Failure> {
-    let order = database.row_order(&outbox, key).await?;
-    let time_column = selection.time_column.as_deref();
-    let time_column = time_column.or(config.router.timestamp_column.as_deref());
-    let time_column = time_column.or(order.as_ref().and_then(|it| it.created_column.as_deref()));
-    let fallback = outbox.sole_timestamp_column();
-    let time_column = time_column.or(fallback.as_deref());
-    let table = &outbox.table.name;
-    let order_by = match (&order, time_column) {
-        (Some(order), _) => vec![order.order_column.clone()],
-        (None, Some(time_column)) => vec![time_column.to_owned(), id.to_owned()],
-        (None, None) => {
-            if selection.ids.len() != 1 {
-                tracing::warn!(
-                    "Table {table} does not record the order in which its rows were written, so events with \
-                     the same key may be resent in another order. If it has a creation time, specify it with \
-                     --time-column."
-                );
-            }
-            vec![id.to_owned()]
-        }
-    };
-    let conditions = selection.conditions(
-        table,
-        &SelectionColumns {
-            id,
-            key,
-            time: time_column,
-        },
-    )?;
+    let name = table.name();
+    if !order.is_recorded && selection.ids.len() != 1 {
+        tracing::warn!(
+            "Table {name} does not record the order in which its rows were written, so events with \
+             the same key may be resent in another order. If it has a creation time, specify it with \
+             --time-column."
+        );
+    }
+
+    let time = order.time_column.as_deref();
+    let conditions = selection.conditions(name, &SelectionColumns { id, key, time })?;
     Ok(SelectedRows {
         selection: RowSelection {
             conditions,
-            order_by,
+            order_by: order.order_by,
         },
-        time_column: time_column.map(str::to_owned),
+        time_column: order.time_column,
         delivered_condition: None,
         polled: None,
-        table: outbox.to_table(),
+        table,
     })
 }

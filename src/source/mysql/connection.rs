@@ -24,12 +24,12 @@ use crate::model::TableName;
 /// - Without the lock timeout, an abandoned statement would wait for a table's definition for a year.
 /// - MySQL cannot sort if a JSON value that the query reads exceeds the buffer. It allocates only
 ///   what it needs, unlike MariaDB. Each server skips the other's comment.
-const SESSION_SETTINGS_SQL: &str = "SET NAMES utf8mb4; \
+pub(super) const SESSION_SETTINGS_SQL: &str = "SET NAMES utf8mb4; \
     SET SESSION sql_mode = 'STRICT_ALL_TABLES', autocommit = 1, completion_type = 'NO_CHAIN', \
     sql_safe_updates = 0, sql_select_limit = 18446744073709551615, lock_wait_timeout = 30 \
     /*!80012 , max_execution_time = 0, sort_buffer_size = 33554432 */ \
     /*M! , max_statement_time = 0 */; \
-    SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; SELECT VERSION()";
+    SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";
 
 const KEEPALIVE_IDLE_TIME: Duration = Duration::from_secs(5);
 const RUNNING: &str = "running a statement";
@@ -81,7 +81,8 @@ impl Connection {
             },
             timeout: Duration::ZERO,
         };
-        let rows = connection.query(SESSION_SETTINGS_SQL).await?;
+        let sql = format!("{SESSION_SETTINGS_SQL}; SELECT VERSION()");
+        let rows = connection.query(&sql).await?;
         let version = rows.first().and_then(|it| it.text(0)).unwrap_or_default();
         let mut numbers = version.split(['.', '-']).map(|it| it.parse().unwrap_or(0));
         let mut number = || numbers.next().unwrap_or(0);

@@ -1,5 +1,6 @@
 //! Reads the outbox tables themselves, for snapshots, `audit`, `find` and `replay`.
 
+mod cursor;
 mod row_reader;
 mod scan;
 mod statistics;
@@ -16,6 +17,7 @@ use crate::source::poll::{ColumnProperties, Keep, QueueColumns, QueueOptions, Ta
 use crate::source::table::{OutboxFacts, RowCondition, Table, TableReader};
 
 pub(crate) use row_reader::RowReader;
+pub(super) use row_reader::SnapshotReader;
 pub(crate) use statistics::{ROW_COUNTERS, looks_emptied};
 
 /// A connection to the tables behind a binlog.
@@ -33,13 +35,14 @@ impl SourceTables {
     }
 }
 
-/// Returns the order in which polling would read the table, if that is the order of writing.
+/// Returns the column that numbers the rows, or else the one by which polling would read them, if
+/// that is the order of writing.
 pub(super) async fn row_order(
     connection: &Connection,
-    outbox: &OutboxFacts,
+    table: &Table,
     key: &str,
 ) -> Result<Option<OrderColumns>> {
-    let layout = Layout::load(connection, &outbox.table.name).await?;
+    let layout = Layout::load(connection, table.name()).await?;
     let properties = ColumnProperties {
         unique_keys: layout.unique_keys(),
         with_default: Vec::new(),
@@ -50,12 +53,18 @@ pub(super) async fn row_order(
         max_attempts: 1,
         columns: QueueColumns::default(),
     };
-    let (table, configured) = (outbox.to_table(), MappingOptions::default());
-    let mapping = TableMapping::resolve(&table, &properties, key, &options, &configured);
-    let mapping = mapping.ok().filter(|it| !it.keys.is_unordered);
-    Ok(mapping.map(|mapping| OrderColumns {
-        order_column: mapping.order_column().to_owned(),
-        created_column: mapping.created_column().map(str::to_owned),
+    let configured = MappingOptions::default();
+    let mapping = TableMapping::resolve(table, &properties, key, &options, &configured);
+    let mapping = mapping.ok().filter(|mapping| !mapping.keys.is_unordered);
+
+    let mut columns = layout.definition.columns.iter();
+    let number = columns.find(|column| column.is_auto_increment);
+    let number = number.map(|column| column.name.as_str());
+    let order_column = number.or(mapping.as_ref().map(TableMapping::order_column));
+    let created_column = mapping.as_ref().and_then(TableMapping::created_column);
+    Ok(order_column.map(|order_column| OrderColumns {
+        order_column: order_column.to_owned(),
+        created_column: created_column.map(str::to_owned),
     }))
 }
 
@@ -75,7 +84,7 @@ impl StoredTables for SourceTables {
     }
 
     async fn row_order(&self, outbox: &OutboxFacts, key: &str) -> Result<Option<OrderColumns>> {
-        row_order(&self.connection, outbox, key).await
+        row_order(&self.connection, &outbox.to_table(), key).await
     }
 
     /// Converts time bounds to the zone that their column's name or default states.

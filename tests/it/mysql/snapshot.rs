@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::support::mysql::{Outbox, Server, insert_sql};
-use crate::support::proxy::Fault;
+use crate::support::outboxd::Outboxd;
+use crate::support::proxy::{Fault, Proxy};
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{eventually, topic};
 
@@ -23,11 +24,45 @@ fn first_copies(mut ids: Vec<u64>) -> Vec<u64> {
     ids
 }
 
+/// Starts a snapshot that has read its first rows, and cannot reach the broker.
+async fn start_stalled(outbox: &Outbox, proxy: &Proxy) -> Outboxd {
+    // This transaction holds up the snapshot until the broker is unavailable.
+    let gate = outbox.open_session().await;
+    gate.execute("BEGIN; SELECT id FROM outbox FOR UPDATE")
+        .await;
+    let outboxd = outbox.setup.spawn();
+    let waits = format!(
+        "SELECT 1 FROM performance_schema.data_locks WHERE object_schema = '{}' AND lock_status = 'WAITING'",
+        outbox.name
+    );
+    eventually("the snapshot waits", async || {
+        outbox.query_text(&waits).await
+    })
+    .await;
+
+    proxy.set_fault(Fault::Cut);
+    gate.execute("COMMIT").await;
+    let is_sending = async || {
+        outboxd.http_address()?;
+        let rows = outboxd.metric("outboxd_snapshot_rows_total").await;
+        rows.filter(|rows| *rows > 0.0)
+    };
+    eventually("rows are in flight", is_sending).await;
+    outboxd
+}
+
+/// Returns the statement that creates an outbox whose key is in no order, with further columns.
+fn create_with_random_key(table: &str, columns: &str) -> String {
+    format!(
+        "CREATE TABLE {table} (id varchar(9) NOT NULL, aggregatetype varchar(64), aggregateid varchar(64), \
+         payload json, uuid binary(16) PRIMARY KEY DEFAULT (UNHEX(LEFT(SHA2(id, 256), 32))){columns})"
+    )
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_follows_the_creation_time_and_is_taken_once() {
-    let ddl = "CREATE TABLE outbox (id varchar(9) NOT NULL, aggregatetype varchar(64), aggregateid varchar(64), \
-               payload json, uuid binary(16) PRIMARY KEY DEFAULT (UNHEX(LEFT(SHA2(id, 256), 32))), created_at timestamp(6) NULL)";
-    let mut outbox = Outbox::with_table(&Server::shared(), ddl).await;
+    let ddl = create_with_random_key("outbox", ", created_at timestamp(6) NULL");
+    let mut outbox = Outbox::with_table(&Server::shared(), &ddl).await;
     outbox.setup.set("snapshot.mode", "initial");
     outbox.setup.use_small_limits();
     outbox.execute(&insert_many(1, 300, 1)).await;
@@ -45,6 +80,97 @@ async fn snapshot_follows_the_creation_time_and_is_taken_once() {
         assert_eq!(outbox.wait_for_id(id).await, Vec::from_iter(1..=id));
         assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn configured_order_and_filter_hold_while_the_sort_keys_change() {
+    let (kafka, proxy) = DedicatedKafka::borrow_behind_proxy().await;
+    let services = Services::without_postgres().with_kafka(&kafka);
+    let ddl = create_with_random_key("outbox", ", version int, created_at datetime");
+    let mut outbox = Outbox::with_services(&Server::shared(), &ddl, services).await;
+    outbox.setup.set("snapshot.mode", "initial");
+    outbox.setup.set("outboxd.snapshot.order.by", "version");
+    outbox.setup.set("outboxd.snapshot.filter", "id <> '7'");
+    outbox.setup.set("max.queue.size", "10");
+    outbox.setup.set("max.batch.size", "5");
+    outbox.setup.use_small_limits();
+    outbox.setup.use_kafka_proxy(&proxy);
+    // These are more rows than one list has.
+    outbox.execute(&insert_many(1, 1200, 1)).await;
+    let versions =
+        "UPDATE outbox SET version = NULLIF(id + 0, 1), created_at = NOW() - INTERVAL id SECOND";
+    outbox.execute(versions).await;
+
+    let mut outboxd = start_stalled(&outbox, &proxy).await;
+    // No session of the snapshot holds a lock.
+    let lock = "SET lock_wait_timeout = 20; LOCK TABLES outbox WRITE; UNLOCK TABLES";
+    outbox.execute(lock).await;
+    let changes = "UPDATE outbox SET version = ELT(1 + id % 3, NULL, -1, 5000)";
+    outbox.execute(changes).await;
+    proxy.set_fault(Fault::None);
+
+    outbox.wait_until_stored().await;
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    let expected = Vec::from_iter((1..=1200).filter(|id| *id != 7));
+    assert_eq!(first_copies(outbox.delivered_ids()), expected);
+
+    let versions = "UPDATE outbox SET version = id";
+    outbox.execute(versions).await;
+    let replay = outbox
+        .setup
+        .run_command("replay", &["--id=9", "--id=10", "--id=8", "--apply"]);
+    replay.assert_exit(0, &[]);
+    assert!(outbox.delivered_ids().ends_with(&[8, 9, 10]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unordered_tables_share_a_warning_and_a_new_tenant_is_sorted_but_not_filtered() {
+    let mut outbox = Outbox::new().await;
+    let name = outbox.name.clone();
+    outbox.setup.set("snapshot.mode", "initial");
+    outbox.setup.set("outboxd.snapshot.filter", "id < 10");
+    outbox
+        .setup
+        .set("table.include.list", &format!("{name}.outbox_.*"));
+    let create = async |table: &str, columns: &str, first: u64, last: u64| {
+        let insert = insert_many(first, last, 1).replace("outbox", table);
+        outbox
+            .execute(&create_with_random_key(table, columns))
+            .await;
+        outbox.execute(&insert).await;
+    };
+    create("outbox_a", "", 1, 2).await;
+    create("outbox_b", "", 3, 4).await;
+    create("outbox_filtered", ", event_date datetime", 10, 11).await;
+    create("outbox_single", "", 9, 10).await;
+    create("tenant", ", event_date datetime", 21, 40).await;
+    let dates = "UPDATE tenant SET event_date = '2020-01-01' + INTERVAL id DAY";
+    outbox.execute(dates).await;
+
+    let mut outboxd = outbox.start().await;
+    outbox.wait_until_stored().await;
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    let mut warnings = outboxd.warnings_and_errors();
+    warnings.retain(|warning| warning.contains("outboxd.snapshot.order.by"));
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+    for (table, is_named) in [
+        ("outbox_a", true),
+        ("outbox_b", true),
+        ("outbox_single", false),
+    ] {
+        assert_eq!(warnings[0].contains(table), is_named, "{warnings:?}");
+    }
+
+    let tables = format!("{name}.outbox_.*,{name}.tenant");
+    outbox.setup.set("table.include.list", &tables);
+    let mut outboxd = outbox.start().await;
+    let mut ids = outbox.wait_for_id(40).await;
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    ids[..5].sort_unstable();
+    assert_eq!(
+        ids,
+        Vec::from_iter([1, 2, 3, 4, 9].into_iter().chain(21..=40))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -106,30 +232,7 @@ async fn interrupted_snapshot_survives_a_migration_and_concurrent_inserts() {
     outbox.setup.set("max.batch.size", "5");
     outbox.setup.use_kafka_proxy(&proxy);
     outbox.execute(&insert_many(1, ROWS, 100)).await;
-    // This transaction holds up each snapshot until the test has made the broker unavailable.
-    let (gate, name) = (outbox.open_session().await, &outbox.name);
-    let waits = format!(
-        "SELECT 1 FROM performance_schema.data_locks WHERE object_schema = '{name}' AND lock_status = 'WAITING'"
-    );
-    let start_stalled = async || {
-        gate.execute("BEGIN; SELECT id FROM outbox WHERE id = 1 FOR UPDATE")
-            .await;
-        let outboxd = outbox.setup.spawn();
-        eventually("the snapshot waits", async || {
-            outbox.query_text(&waits).await
-        })
-        .await;
-        proxy.set_fault(Fault::Cut);
-        gate.execute("COMMIT").await;
-        let is_sending = async || {
-            outboxd.http_address()?;
-            let rows = outboxd.metric("outboxd_snapshot_rows_total").await;
-            rows.filter(|rows| *rows > 0.0)
-        };
-        eventually("rows are in flight", is_sending).await;
-        outboxd
-    };
-    let mut outboxd = start_stalled().await;
+    let mut outboxd = start_stalled(&outbox, &proxy).await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     assert_eq!(outbox.stored_offset().unwrap()["snapshot_completed"], false);
     proxy.set_fault(Fault::None);
@@ -140,7 +243,7 @@ async fn interrupted_snapshot_survives_a_migration_and_concurrent_inserts() {
     );
     outbox.execute(&short_lived).await;
 
-    let mut outboxd = start_stalled().await;
+    let mut outboxd = start_stalled(&outbox, &proxy).await;
     let migration = "SET lock_wait_timeout = 20; ALTER TABLE outbox DROP COLUMN type, ADD COLUMN note text FIRST";
     outbox.execute(migration).await;
     proxy.set_fault(Fault::None);

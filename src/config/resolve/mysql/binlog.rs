@@ -3,8 +3,8 @@
 use crate::config::BinlogSettings;
 use crate::config::options::names::MODE;
 use crate::config::reader::ConfigReader;
-use crate::config::resolve::{sinks, source};
-use crate::model::{ConnectorClass, PatternList, TableName};
+use crate::config::resolve::{mapping, sinks, source};
+use crate::model::{ConnectorClass, DatabaseKind, PatternList, TableName};
 use crate::source::mysql::binlog::columns::ColumnNames;
 use crate::source::mysql::binlog::source::BinlogStart;
 use crate::source::mysql::options::MySqlOptions;
@@ -31,6 +31,8 @@ pub(in crate::config::resolve) fn binlog(
         true => reader.parse_with(COLUMN_NAMES, fix, ColumnNames::parse),
         false => Some(ColumnNames::default()),
     };
+    let snapshot_filter = mapping::snapshot_filter(reader, DatabaseKind::MySql);
+    let snapshot_order = mapping::column_list(reader, "outboxd.snapshot.order.by");
     let start = start(reader);
     let options = options?;
     if let Some(BinlogStart::Snapshot | BinlogStart::SnapshotWhenNeeded) = start {
@@ -41,6 +43,8 @@ pub(in crate::config::resolve) fn binlog(
         server_id: server_id?,
         start: start?,
         column_names: column_names?,
+        snapshot_filter,
+        snapshot_order,
     })
 }
 

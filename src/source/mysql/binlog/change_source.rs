@@ -50,6 +50,10 @@ impl ChangeSource for BinlogSource {
         self.start.earlier_rows()
     }
 
+    fn configured_order(&self) -> &[String] {
+        &self.snapshot_order
+    }
+
     async fn connect(&self) -> Result<Box<dyn ChangeSession>> {
         Ok(Box::new(BinlogSession::connect(self.clone()).await?))
     }

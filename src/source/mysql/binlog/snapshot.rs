@@ -3,6 +3,9 @@
 //! The position is taken first, so a row that the scan misses is in the binlog after it, unless it
 //! was deleted before. `commits` closes the exception to that. A scan ends at the row that was the
 //! last at its start: a later row could overtake one that commits behind the scan.
+//!
+//! A scan by the table's key takes short statements. Any other order comes from a cursor, because
+//! such statements would miss a row whose sort key changes, and could each take a pass over the table.
 
 mod commits;
 mod survey;
@@ -10,6 +13,7 @@ mod survey;
 mod tests;
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use async_trait::async_trait;
 
@@ -17,16 +21,16 @@ use super::position::BinlogPosition;
 use super::resume::ensure_applied;
 use super::server::LogState;
 use super::source::BinlogSource;
-use crate::model::{RelationId, TableName};
-use crate::source::changes::{Result, SnapshotRows};
+use crate::model::{Predicate, RelationId, TableName, scale_limit};
+use crate::source::changes::{OrderColumns, Result, SnapshotRows};
 use crate::source::mysql::catalog::{self, TableDefinition};
 use crate::source::mysql::connection::Connection;
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
-use crate::source::mysql::stored_tables::RowReader;
+use crate::source::mysql::stored_tables::{RowReader, SnapshotReader};
 use crate::source::table::{FetchSize, RowSelection, RowVisitor, StoredRow, Table, TableReader};
 use commits::CommitWait;
-use survey::Survey;
+use survey::{Keys, Survey};
 
 /// Both sessions compare `TIMESTAMP` values in a zone in which no hour occurs twice. Each is idle
 /// while the other works, or the broker is slow.
@@ -34,8 +38,19 @@ const SESSION_SQL: &str = "SET SESSION time_zone = '+00:00', wait_timeout = 6048
 /// The second session finds the rows that are not committed yet, and waits for each only briefly.
 const SURVEY_SQL: &str = "SET SESSION innodb_lock_wait_timeout = 1; SET SESSION TRANSACTION ISOLATION LEVEL READ UNCOMMITTED";
 
+/// A count only shows the progress, so it must not use up the session's timeout at each attempt.
+const COUNT_TIME_LIMIT: Duration = Duration::from_secs(10);
+/// The most rows that the server sorts unless it is asked to. With UUIDs as their keys, they take
+/// about 1 GB of temporary space.
+const MAX_SORTED_ROWS: usize = 4_000_000;
+/// The server has no temporary file, disk space, sort memory or prepared statement for a cursor.
+const REFUSAL_ERRORS: [u16; 11] = [1, 3, 14, 1004, 1021, 1026, 1030, 1038, 1041, 1114, 1461];
+
 struct TableSnapshot<S: Survey> {
-    reader: Box<dyn TableReader>,
+    reader: Box<dyn SnapshotReader>,
+    options: MySqlOptions,
+    /// Whether the user has chosen the order, so that no other one may take its place.
+    is_order_configured: bool,
     /// The session for everything but the rows.
     survey: S,
     tables: Vec<(Table, RowSelection)>,
@@ -65,40 +80,56 @@ pub(super) async fn open(
 
     let reader = Box::new(RowReader::new(rows));
     let outboxes = catalog::outboxes(&survey, options).await?;
-    let position_table = source.position_table.as_ref();
-    let snapshot = TableSnapshot::new(reader, survey, outboxes, position_table, options);
-    Ok(Box::new(snapshot.await?))
+    let settings = SnapshotSettings {
+        options,
+        position_table: source.position_table.as_ref(),
+        filter: source.snapshot_filter.as_ref(),
+        is_order_configured: !source.snapshot_order.is_empty(),
+    };
+    Ok(Box::new(TableSnapshot::new(
+        reader, survey, outboxes, settings,
+    )))
+}
+
+/// The part of a connector's settings that its snapshot depends on.
+#[derive(Clone, Copy)]
+struct SnapshotSettings<'s> {
+    options: &'s MySqlOptions,
+    position_table: Option<&'s TableName>,
+    filter: Option<&'s Predicate>,
+    is_order_configured: bool,
 }
 
 impl<S: Survey> TableSnapshot<S> {
-    async fn new(
-        reader: Box<dyn TableReader>,
+    fn new(
+        reader: Box<dyn SnapshotReader>,
         survey: S,
         mut outboxes: Vec<TableDefinition>,
-        position_table: Option<&TableName>,
-        options: &MySqlOptions,
-    ) -> Result<Self> {
-        outboxes.retain(|outbox| Some(&outbox.name) != position_table);
+        settings: SnapshotSettings<'_>,
+    ) -> Self {
+        outboxes.retain(|outbox| Some(&outbox.name) != settings.position_table);
+        let selection = RowSelection {
+            conditions: Vec::from_iter(settings.filter.map(Into::into)),
+            order_by: Vec::new(),
+        };
 
         let mut tables = Vec::new();
         let mut definitions = HashMap::new();
         for (definition, id) in outboxes.into_iter().zip((1..).map(RelationId)) {
-            let selection = RowSelection {
-                conditions: Vec::new(),
-                order_by: Vec::from_iter(find_order(&survey, &definition, options).await?),
-            };
-            tables.push((definition.to_table(id, options), selection));
+            tables.push((definition.to_table(id, settings.options), selection.clone()));
             definitions.insert(id, definition);
         }
 
-        Ok(Self {
+        Self {
             reader,
+            options: settings.options.clone(),
+            is_order_configured: settings.is_order_configured,
             survey,
             tables,
             definitions,
             scanned: parking_lot::Mutex::default(),
             wait: None,
-        })
+        }
     }
 
     /// Fails with a transient error if the table is no longer as it was registered.
@@ -125,38 +156,94 @@ impl<S: Survey> TableSnapshot<S> {
     }
 
     async fn open_scan(&self, table: &Table, selection: &RowSelection) -> Result<()> {
-        let order = selection.order_by.first().map(String::as_str);
-        let limit = self.survey.limit_scan(table.name(), order).await?;
+        let order = &selection.order_by;
+        let Keys {
+            unique: key,
+            indexes,
+        } = self.survey.read_keys(table.name()).await?;
+
+        if !key.as_deref().unwrap_or_default().starts_with(order) {
+            let is_indexed = indexes.iter().any(|index| index.first() == order.first());
+            if self.try_cursor(table, selection, is_indexed).await? {
+                return Ok(());
+            }
+        }
 
         let mut selection = selection.clone();
-        selection.conditions.extend(limit);
+        selection.order_by = match key {
+            Some(_) => Vec::new(),
+            // The reader then identifies the rows by the last sort column.
+            None => Vec::from_iter(order.last().cloned()),
+        };
+        selection
+            .conditions
+            .extend(self.survey.limit_scan(table.name()).await?);
         self.reader.open(table, &selection).await
     }
-}
 
-/// Returns the column that records the order in which the rows were written. A scan could miss a
-/// row whose value changes.
-async fn find_order(
-    survey: &impl Survey,
-    table: &TableDefinition,
-    options: &MySqlOptions,
-) -> Result<Option<String>> {
-    if let Some(number) = table.columns.iter().find(|column| column.is_auto_increment) {
-        return Ok(Some(number.name.clone()));
+    /// Opens the scan with a cursor. Returns `false`, with a warning, if the server cannot afford one.
+    async fn try_cursor(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+        is_indexed: bool,
+    ) -> Result<bool> {
+        let name = table.name();
+        let order = selection.order_by.join(", ");
+
+        let max_rows = scale_limit(MAX_SORTED_ROWS);
+        let is_limited = !is_indexed && !self.is_order_configured;
+        if is_limited && self.reader.exceeds(table, selection, max_rows).await? {
+            tracing::warn!(
+                "Table {name} has more than {max_rows} rows and no index on {order}, so the snapshot may send \
+                 events with the same key in another order. To have the server sort the rows in its temporary \
+                 space anyway, set outboxd.snapshot.order.by={order}."
+            );
+            return Ok(false);
+        }
+
+        let outcome = self.reader.open_cursor(table, selection, &self.options);
+        let refusal = match outcome.await {
+            Ok(()) => return Ok(true),
+            Err(error)
+                if error
+                    .code()
+                    .is_some_and(|code| REFUSAL_ERRORS.contains(&code)) =>
+            {
+                error
+            }
+            Err(error) => return Err(error.into()),
+        };
+
+        if self.is_order_configured {
+            let message = format!(
+                "the rows of table {name} cannot be sorted by {order}: {refusal}; raise the server's limit, \
+                 or remove outboxd.snapshot.order.by"
+            );
+            return Err(MySqlError::Unusable(message).into());
+        }
+        tracing::warn!(
+            "The rows of table {name} cannot be sorted by {order}, so the snapshot may send events with the \
+             same key in another order: {refusal}."
+        );
+        Ok(false)
     }
-
-    let is_stable = |name: &String| {
-        table
-            .column(name)
-            .is_some_and(|column| !column.has_on_update)
-    };
-    Ok(survey.infer_order(table, options).await?.filter(is_stable))
 }
 
 #[async_trait]
 impl<S: Survey> SnapshotRows for TableSnapshot<S> {
     fn tables(&self) -> Vec<(Table, RowSelection)> {
         self.tables.clone()
+    }
+
+    async fn row_order(&self, table: &Table) -> Result<Option<OrderColumns>> {
+        let result = self.survey.row_order(table).await;
+        self.explain(table.relation.id, result).await
+    }
+
+    async fn has_several_rows(&self, table: &Table, selection: &RowSelection) -> Result<bool> {
+        let result = self.reader.exceeds(table, selection, 1).await;
+        self.explain(table.relation.id, result).await
     }
 
     async fn wait_for_commits(&mut self, table: &Table) -> Result<bool> {
@@ -181,7 +268,8 @@ impl<S: Survey> TableReader for TableSnapshot<S> {
     }
 
     async fn count(&self, table: &Table, selection: &RowSelection) -> Result<u64> {
-        self.reader.count(table, selection).await
+        let count = self.reader.count_within(table, selection, COUNT_TIME_LIMIT);
+        self.explain(table.relation.id, count.await).await
     }
 
     async fn visit(

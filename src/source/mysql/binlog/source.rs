@@ -1,7 +1,7 @@
 //! The settings of a connector that reads the binlog.
 
 use super::columns::ColumnNames;
-use crate::model::{ConnectorIdentity, TableName};
+use crate::model::{ConnectorIdentity, Predicate, TableName};
 use crate::source::changes::EarlierRows;
 use crate::source::mysql::options::MySqlOptions;
 
@@ -19,6 +19,10 @@ pub(crate) struct BinlogSource {
     /// The table for the position, instead of Kafka Connect's offsets topic.
     pub(crate) position_table: Option<TableName>,
     pub(crate) column_names: ColumnNames,
+    /// The rows that a snapshot sends (`outboxd.snapshot.filter`).
+    pub(crate) snapshot_filter: Option<Predicate>,
+    /// The sort columns for stored rows (`outboxd.snapshot.order.by`).
+    pub(crate) snapshot_order: Vec<String>,
 }
 
 impl BinlogSource {

@@ -6,11 +6,11 @@
 //! (rule R11).
 
 mod decoder;
-mod handshake;
+pub(in crate::source::mysql) mod handshake;
 mod omission;
 mod packets;
 mod payload;
-mod socket;
+pub(in crate::source::mysql) mod socket;
 #[cfg(test)]
 pub(super) mod tests;
 

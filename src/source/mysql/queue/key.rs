@@ -94,6 +94,12 @@ impl SortKey {
         Vec::from_iter(self.0.iter().map(KeyColumn::select)).join(", ")
     }
 
+    /// Like [`Self::select_list`], but each value is a string in the binary protocol too.
+    pub(in crate::source::mysql) fn text_list(&self) -> String {
+        let as_text = |column: &KeyColumn| format!("CONCAT({})", column.select());
+        Vec::from_iter(self.0.iter().map(as_text)).join(", ")
+    }
+
     pub(in crate::source::mysql) fn order_list(&self, is_descending: bool) -> String {
         let direction = if is_descending { " DESC" } else { "" };
         let columns = self.0.iter().map(|it| format!("{}{direction}", it.sql));

@@ -1,5 +1,7 @@
 //! Read-only access to the stored rows of an outbox table.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use tokio::sync::Mutex;
 
@@ -7,11 +9,36 @@ use super::scan::{Scan, where_condition};
 use crate::source::DatabaseError;
 use crate::source::mysql::connection::{Connection, quote_table};
 use crate::source::mysql::error::MySqlError;
+use crate::source::mysql::options::MySqlOptions;
 use crate::source::table::{FetchSize, RowSelection, RowVisitor, StoredRow, Table, TableReader};
 
 type Result<T> = std::result::Result<T, DatabaseError>;
 
-/// A reader that takes no lock, and keeps no transaction or result open between its calls.
+/// What a snapshot needs for a table of any size. MariaDB is not supported.
+#[async_trait]
+pub(in crate::source::mysql) trait SnapshotReader: TableReader {
+    /// Counts the selected rows. The server refuses to go on after `limit`.
+    async fn count_within(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+        limit: Duration,
+    ) -> Result<u64>;
+
+    /// Returns whether more than `limit` rows are selected, without reading on after that many.
+    async fn exceeds(&self, table: &Table, selection: &RowSelection, limit: usize) -> Result<bool>;
+
+    /// Starts an ordered scan of the rows that are selected now. It takes one pass over the table and
+    /// temporary space for the rows' keys, and returns a row even if its sort key changes.
+    async fn open_cursor(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+        options: &MySqlOptions,
+    ) -> std::result::Result<(), MySqlError>;
+}
+
+/// A reader that holds no lock or transaction, and runs no statement, between its calls.
 pub(crate) struct RowReader {
     connection: Connection,
     scan: Mutex<Option<Scan>>,
@@ -23,6 +50,56 @@ impl RowReader {
         let scan = Mutex::default();
         Self { connection, scan }
     }
+
+    async fn read_count(&self, sql: &str) -> Result<u64> {
+        let rows = self.connection.query(sql).await?;
+        let count = rows.first().and_then(|row| row.parse(0));
+        Ok(count.ok_or_else(|| MySqlError::Protocol("a count is not a number".to_owned()))?)
+    }
+}
+
+fn count_query(table: &Table, selection: &RowSelection) -> Result<String> {
+    Ok(format!(
+        "SELECT COUNT(*) FROM {} WHERE {}",
+        quote_table(table.name()),
+        where_condition(table, selection)?
+    ))
+}
+
+#[async_trait]
+impl SnapshotReader for RowReader {
+    async fn count_within(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+        limit: Duration,
+    ) -> Result<u64> {
+        let sql = count_query(table, selection)?;
+        self.read_count(&self.connection.with_time_limit(&sql, limit))
+            .await
+    }
+
+    async fn exceeds(&self, table: &Table, selection: &RowSelection, limit: usize) -> Result<bool> {
+        let sql = format!(
+            "SELECT 1 FROM {} WHERE {} LIMIT {limit}, 1",
+            quote_table(table.name()),
+            where_condition(table, selection)?
+        );
+        Ok(!self.connection.query(&sql).await?.is_empty())
+    }
+
+    async fn open_cursor(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+        options: &MySqlOptions,
+    ) -> std::result::Result<(), MySqlError> {
+        let columns = Vec::from_iter(table.value_names());
+        let mut scan = Scan::open(&self.connection, table, &columns, selection, true).await?;
+        scan.open_cursor(&self.connection, options).await?;
+        *self.scan.lock().await = Some(scan);
+        Ok(())
+    }
 }
 
 #[async_trait]
@@ -32,14 +109,7 @@ impl TableReader for RowReader {
     }
 
     async fn count(&self, table: &Table, selection: &RowSelection) -> Result<u64> {
-        let sql = format!(
-            "SELECT COUNT(*) FROM {} WHERE {}",
-            quote_table(table.name()),
-            where_condition(table, selection)?
-        );
-        let rows = self.connection.query(&sql).await?;
-        let count = rows.first().and_then(|row| row.parse(0));
-        Ok(count.ok_or_else(|| MySqlError::Protocol("a count is not a number".to_owned()))?)
+        self.read_count(&count_query(table, selection)?).await
     }
 
     async fn visit(

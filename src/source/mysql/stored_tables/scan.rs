@@ -1,16 +1,20 @@
-//! An ordered scan of a table, in short statements and bounded memory (rule R5).
+//! An ordered scan of a table, in bounded memory (rule R5).
 //!
-//! The scan lists the identities of the rows that follow the last one listed, and then fetches those
-//! rows. It returns each row that exists throughout, unless its sort key changes.
+//! The scan lists the identities of the next rows, and then fetches those rows. Ordinarily, each list
+//! is a query for the rows that follow the last one listed, so the scan misses a row whose sort key
+//! changes. With a cursor, all lists are parts of one result, and it returns each row that exists
+//! throughout.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
+use super::cursor::Cursor;
 use crate::model::{Zone, scale_limit};
 use crate::source::mysql::catalog::DataType;
 use crate::source::mysql::connection::{Connection, TextRow, quote, quote_table};
 use crate::source::mysql::error::MySqlError;
+use crate::source::mysql::options::MySqlOptions;
 use crate::source::mysql::queue::{Bound, Identity, Layout, SessionZone, SortKey, has_value};
 use crate::source::mysql::values;
 use crate::source::poll::RowId;
@@ -18,8 +22,8 @@ use crate::source::table::{FetchSize, RowCondition, RowSelection, StoredRow, Tab
 
 type Result<T> = std::result::Result<T, MySqlError>;
 
-/// The number of rows that are listed at once. If no index has their order, each list takes a pass
-/// over the table, so these lists are longer.
+/// The number of rows that are listed at once. If neither an index nor a cursor has their order,
+/// each list takes a pass over the table, so these lists are longer.
 const INDEXED_LIST_ROWS: usize = 10_000;
 const SORTED_LIST_ROWS: usize = 100_000;
 
@@ -38,6 +42,7 @@ pub(super) struct Scan {
     cells: values::ResultDecoder,
     /// The place among the selected values of each requested one, unless they are in that order.
     places: Option<Vec<usize>>,
+    cursor: Option<Cursor>,
     listed: VecDeque<RowId>,
     /// The sort key of the last row listed.
     position: Option<Vec<Option<String>>>,
@@ -100,11 +105,29 @@ impl Scan {
             select_list,
             cells: values::ResultDecoder::new(columns),
             places: (selected != names).then(|| names.iter().filter_map(place).collect()),
+            cursor: None,
             listed: VecDeque::new(),
             position: None,
             has_listed_all: false,
             layout,
         })
+    }
+
+    /// Lets the server list all rows now, and keep the list.
+    pub(super) async fn open_cursor(
+        &mut self,
+        connection: &Connection,
+        options: &MySqlOptions,
+    ) -> Result<()> {
+        let query = format!(
+            "SELECT {} FROM {} WHERE {} ORDER BY {}",
+            self.identity.key.text_list(),
+            quote_table(self.layout.name()),
+            self.condition,
+            self.order.order_list(false)
+        );
+        self.cursor = Some(Cursor::open(options, connection, &query).await?);
+        Ok(())
     }
 
     /// Returns the next rows, or an empty vector at the end.
@@ -115,9 +138,7 @@ impl Scan {
     ) -> Result<Vec<StoredRow>> {
         loop {
             if self.listed.is_empty() && !self.has_listed_all {
-                let query = self.list_query(false, self.list_rows);
-                self.list(connection, &format!("SELECT {query}")).await?;
-                self.has_listed_all = self.listed.len() < self.list_rows;
+                self.list_next(connection).await?;
             }
             let ids = Vec::from_iter(self.listed.iter().take(fetch_size.rows()).cloned());
             if ids.is_empty() {
@@ -139,6 +160,26 @@ impl Scan {
                 return Ok(rows);
             }
         }
+    }
+
+    async fn list_next(&mut self, connection: &Connection) -> Result<()> {
+        let Some(cursor) = &mut self.cursor else {
+            let query = self.list_query(false, self.list_rows);
+            self.list(connection, &format!("SELECT {query}")).await?;
+            self.has_listed_all = self.listed.len() < self.list_rows;
+            return Ok(());
+        };
+
+        let mut has_null = false;
+        let add = |row| match self.identity.read(&row) {
+            Some(id) => self.listed.push_back(id),
+            None => has_null = true,
+        };
+        self.has_listed_all = !cursor.fetch(scale_limit(INDEXED_LIST_ROWS), add).await?;
+        if has_null {
+            return Err(no_key(&self.layout));
+        }
+        Ok(())
     }
 
     fn convert(&self, row: &TextRow) -> StoredRow {

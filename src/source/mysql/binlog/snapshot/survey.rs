@@ -2,15 +2,14 @@
 
 use async_trait::async_trait;
 
-use crate::model::{RelationId, TableName};
-use crate::source::changes;
+use crate::model::TableName;
+use crate::source::changes::{self, OrderColumns};
 use crate::source::mysql::catalog::{self, TableDefinition};
 use crate::source::mysql::connection::{Connection, TextRow, quote, quote_table};
 use crate::source::mysql::error::MySqlError;
-use crate::source::mysql::options::MySqlOptions;
 use crate::source::mysql::queue::{Index, Layout, SortKey};
 use crate::source::mysql::stored_tables::row_order;
-use crate::source::table::RowCondition;
+use crate::source::table::{RowCondition, Table};
 
 type Result<T> = std::result::Result<T, MySqlError>;
 pub(super) type KeyValues = Vec<Option<String>>;
@@ -26,20 +25,15 @@ pub(super) trait Survey: Send + Sync {
     /// Returns a table's current definition, or `None` if it does not exist.
     async fn describe(&self, table: &TableName) -> Result<Option<TableDefinition>>;
 
-    /// Returns the column by which polling would order the rows.
-    async fn infer_order(
-        &self,
-        table: &TableDefinition,
-        options: &MySqlOptions,
-    ) -> changes::Result<Option<String>>;
+    /// Returns the orders in which a table can be read without sorting.
+    async fn read_keys(&self, table: &TableName) -> Result<Keys>;
 
-    /// Returns a condition that excludes exactly the rows after the one that is now the last, by
-    /// this column or else by a key. Returns `None` if there is neither.
-    async fn limit_scan(
-        &self,
-        table: &TableName,
-        order: Option<&str>,
-    ) -> Result<Option<RowCondition>>;
+    /// Detects the order of a table's rows.
+    async fn row_order(&self, table: &Table) -> changes::Result<Option<OrderColumns>>;
+
+    /// Returns a condition that excludes exactly the rows after the one that is now the last by the
+    /// table's key. Returns `None` if there is no key.
+    async fn limit_scan(&self, table: &TableName) -> Result<Option<RowCondition>>;
 
     /// Returns an extent that includes every row that the table has now.
     async fn read_extent(&self, table: &TableName) -> Result<Self::Extent>;
@@ -63,6 +57,14 @@ pub(super) trait Survey: Send + Sync {
     ) -> Result<()>;
 }
 
+/// The columns of a table's indexes.
+#[derive(Clone, Default)]
+pub(super) struct Keys {
+    /// The index that identifies each row, if there is one.
+    pub(super) unique: Option<Vec<String>>,
+    pub(super) indexes: Vec<Vec<String>>,
+}
+
 pub(super) struct TableExtent {
     /// The table, with the hint for its key.
     source: String,
@@ -78,33 +80,28 @@ impl Survey for Connection {
         catalog::describe(self, table).await
     }
 
-    async fn infer_order(
-        &self,
-        table: &TableDefinition,
-        options: &MySqlOptions,
-    ) -> changes::Result<Option<String>> {
-        let Some(first) = table.columns.first() else {
+    async fn read_keys(&self, table: &TableName) -> Result<Keys> {
+        let layout = Layout::load(self, table).await?;
+        let columns = |index: &Index| index.columns.clone();
+        Ok(Keys {
+            unique: find_key(&layout.definition, &layout.indexes).map(columns),
+            indexes: layout.indexes.iter().map(columns).collect(),
+        })
+    }
+
+    async fn row_order(&self, table: &Table) -> changes::Result<Option<OrderColumns>> {
+        // The order does not depend on which column has the record's key.
+        let key = table.value_names().next().unwrap_or_default();
+        row_order(self, table, key).await
+    }
+
+    async fn limit_scan(&self, table: &TableName) -> Result<Option<RowCondition>> {
+        let layout = Layout::load(self, table).await?;
+        let Some(index) = find_key(&layout.definition, &layout.indexes) else {
             return Ok(None);
         };
 
-        // The order does not depend on which column has the record's key.
-        let facts = table.to_facts(RelationId(0), options);
-        let order = row_order(self, &facts, &first.name).await?;
-        Ok(order.map(|order| order.order_column))
-    }
-
-    async fn limit_scan(
-        &self,
-        table: &TableName,
-        order: Option<&str>,
-    ) -> Result<Option<RowCondition>> {
-        let layout = Layout::load(self, table).await?;
-        let key = match (order, find_key(&layout.definition, &layout.indexes)) {
-            (Some(column), _) => SortKey::new(&layout, &[column], true)?,
-            (None, Some(index)) => sort_key(&layout, index)?,
-            (None, None) => return Ok(None),
-        };
-
+        let key = sort_key(&layout, index)?;
         let condition = match last_values(self, &quote_table(table), &key).await? {
             Some(last) => format!("{} IS NOT TRUE", key.follows(&last, false)),
             None => "FALSE".to_owned(),

@@ -16,6 +16,7 @@ type Reply<T> = std::result::Result<T, MySqlError>;
 /// The rows have the keys 1 to this.
 const ROWS: usize = 250;
 const LOCK_TIMEOUT: u16 = 1205;
+const TABLE_FULL: u16 = 1114;
 const UNKNOWN_COLUMN: u16 = 1054;
 
 #[derive(Default)]
@@ -25,7 +26,11 @@ struct State {
     uncommitted: Option<usize>,
     /// The error with which each statement on the rows fails.
     error: Option<u16>,
-    scan: Option<RowSelection>,
+    keys: Keys,
+    count: usize,
+    /// The error with which a cursor is refused.
+    refusal: Option<u16>,
+    scan: Option<String>,
 }
 
 #[derive(Clone, Default)]
@@ -42,8 +47,8 @@ fn number(key: Option<&KeyValues>) -> Option<usize> {
     key?[0].as_ref()?.parse().ok()
 }
 
-fn limit(column: &str) -> RowCondition {
-    RowCondition::any_of([format!("{column} <= {ROWS}")].into_iter())
+fn names(columns: &str) -> Vec<String> {
+    columns.split_whitespace().map(str::to_owned).collect()
 }
 
 #[async_trait]
@@ -54,12 +59,17 @@ impl Survey for Model {
         Ok(self.0.lock().definition.clone())
     }
 
-    async fn infer_order(&self, _: &TableDefinition, _: &MySqlOptions) -> Result<Option<String>> {
-        Ok(Some("time".to_owned()))
+    async fn read_keys(&self, _: &TableName) -> Reply<Keys> {
+        Ok(self.0.lock().keys.clone())
     }
 
-    async fn limit_scan(&self, _: &TableName, order: Option<&str>) -> Reply<Option<RowCondition>> {
-        Ok(order.map(limit))
+    async fn row_order(&self, _: &Table) -> Result<Option<OrderColumns>> {
+        unreachable!()
+    }
+
+    async fn limit_scan(&self, _: &TableName) -> Reply<Option<RowCondition>> {
+        let limit = RowCondition::any_of([format!("id <= {ROWS}")].into_iter());
+        Ok(self.0.lock().keys.unique.as_ref().map(|_| limit))
     }
 
     async fn read_extent(&self, _: &TableName) -> Reply<()> {
@@ -116,13 +126,38 @@ impl TableReader for Model {
     }
 
     async fn open(&self, _: &Table, selection: &RowSelection) -> Result<()> {
-        self.0.lock().scan = Some(selection.clone());
+        let end = selection
+            .conditions
+            .first()
+            .map_or("", |_| " to the last row");
+        let order = selection.order_by.first().map_or("key", String::as_str);
+        self.0.lock().scan = Some(format!("pages by {order}{end}"));
         Ok(self.run_statement()?)
     }
 
     async fn fetch(&self, _: &mut FetchSize) -> Result<Vec<StoredRow>> {
         self.run_statement()?;
         Ok(Vec::new())
+    }
+}
+
+#[async_trait]
+impl SnapshotReader for Model {
+    async fn count_within(&self, _: &Table, _: &RowSelection, _: Duration) -> Result<u64> {
+        unreachable!()
+    }
+
+    async fn exceeds(&self, _: &Table, _: &RowSelection, limit: usize) -> Result<bool> {
+        Ok(self.0.lock().count > limit)
+    }
+
+    async fn open_cursor(&self, _: &Table, rows: &RowSelection, _: &MySqlOptions) -> Reply<()> {
+        let mut state = self.0.lock();
+        if let Some(code) = state.refusal {
+            return Err(MySqlError::from_server(code, ""));
+        }
+        state.scan = Some(format!("cursor by {}", rows.order_by.join(" ")));
+        Ok(())
     }
 }
 
@@ -134,10 +169,13 @@ fn start(outbox: TableDefinition) -> (Model, TableSnapshot<Model>, Table, RowSel
     let own = table("position");
     let mut outboxes = vec![outbox; 2];
     outboxes[0].name = own.clone();
-    let options = MySqlOptions::example();
-    let reader = Box::new(model.clone());
-    let snapshot = TableSnapshot::new(reader, model.clone(), outboxes, Some(&own), &options);
-    let snapshot = block_on(snapshot).unwrap();
+    let settings = SnapshotSettings {
+        options: &MySqlOptions::example(),
+        position_table: Some(&own),
+        filter: None,
+        is_order_configured: false,
+    };
+    let snapshot = TableSnapshot::new(Box::new(model.clone()), model.clone(), outboxes, settings);
 
     let (outbox, selection) = snapshot.tables().remove(0);
     assert_eq!(*outbox.name(), table("outbox"));
@@ -158,22 +196,64 @@ fn wait_lasts_until_every_row_is_committed() {
     }
 }
 
-#[test]
-fn scan_has_a_stable_order_and_ends_at_the_last_row() {
-    for (is_numbered, is_time_updated, order) in [
-        (true, false, Some("id")),
-        (false, false, Some("time")),
-        (false, true, None),
-    ] {
-        let mut definition = define("id time");
-        definition.columns[0].is_auto_increment = is_numbered;
-        definition.columns[1].has_on_update = is_time_updated;
-        let (model, snapshot, outbox, selection) = start(definition);
-        block_on(snapshot.open(&outbox, &selection)).unwrap();
+/// Opens a scan of a table with the key `id`, and returns how it reads or whether its error is transient.
+fn open_scan(
+    order: &str,
+    is_order_configured: bool,
+    change: impl FnOnce(&mut State),
+) -> std::result::Result<String, bool> {
+    let (model, mut snapshot, outbox, mut selection) = start(define("id time"));
+    model.0.lock().keys.unique = Some(names("id"));
+    change(&mut model.0.lock());
+    snapshot.is_order_configured = is_order_configured;
+    selection.order_by = names(order);
 
-        let scan = model.0.lock().scan.take().unwrap();
-        assert_eq!(scan.order_by, Vec::from_iter(order));
-        assert_eq!(scan.conditions, Vec::from_iter(order.map(limit)));
+    let outcome = block_on(snapshot.open(&outbox, &selection));
+    outcome.map_err(|error| error.class().is_transient())?;
+    let scan = model.0.lock().scan.take();
+    Ok(scan.unwrap())
+}
+
+const BY_KEY: &str = "pages by key to the last row";
+const BY_TIME: &str = "cursor by time";
+
+#[test]
+fn only_the_key_is_read_in_pages() {
+    for (order, expected) in [("", BY_KEY), ("id", BY_KEY), ("time", BY_TIME)] {
+        assert_eq!(open_scan(order, false, |_| {}).unwrap(), expected);
+    }
+}
+
+#[test]
+fn large_table_is_sorted_only_by_an_index_or_on_request() {
+    let max_rows = scale_limit(MAX_SORTED_ROWS);
+    for (count, index, is_configured, expected) in [
+        (max_rows, "id time", false, BY_TIME),
+        (max_rows + 1, "id time", false, BY_KEY),
+        (max_rows + 1, "time id", false, BY_TIME),
+        (max_rows + 1, "id time", true, BY_TIME),
+    ] {
+        let scan = open_scan("time", is_configured, |state| {
+            state.count = count;
+            state.keys.indexes = vec![names(index)];
+        });
+        assert_eq!(scan.unwrap(), expected, "{count} {index} {is_configured}");
+    }
+}
+
+#[test]
+fn refused_cursor_gives_up_only_an_order_that_nobody_chose() {
+    for (error, is_configured, has_key, expected) in [
+        (TABLE_FULL, false, true, Ok(BY_KEY)),
+        (TABLE_FULL, false, false, Ok("pages by id")),
+        (TABLE_FULL, true, true, Err(false)),
+        (LOCK_TIMEOUT, false, true, Err(true)),
+    ] {
+        let scan = open_scan("time id", is_configured, |state| {
+            state.refusal = Some(error);
+            state.keys.unique.take_if(|_| !has_key);
+        });
+        assert_eq!(scan, expected.map(str::to_owned), "{error} {is_configured}");
     }
 }
 

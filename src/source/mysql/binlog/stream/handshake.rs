@@ -23,7 +23,9 @@ const NONCE_BYTES: usize = 20;
 /// A change of plugin, the request for the password, the server's key, and the verdict.
 const MAX_ROUNDS: usize = 4;
 
-pub(super) async fn log_in(options: &MySqlOptions) -> Result<Exchange, MySqlError> {
+pub(in crate::source::mysql) async fn log_in(
+    options: &MySqlOptions,
+) -> Result<Exchange, MySqlError> {
     let mut exchange = Exchange::connect(options).await?;
     let packet = exchange.receive().await?;
     let greeting: HandshakePacket<'_> =

@@ -33,7 +33,7 @@ pub(super) struct Socket {
 }
 
 /// A connection on which the client and the server take turns.
-pub(super) struct Exchange {
+pub(in crate::source::mysql) struct Exchange {
     pub(super) socket: Socket,
     pub(super) packets: Packets,
 }
@@ -116,14 +116,17 @@ impl Exchange {
     }
 
     /// Runs a statement, and consumes the first packet of the response.
-    pub(super) async fn execute(&mut self, sql: &str) -> Result<(), MySqlError> {
+    pub(in crate::source::mysql) async fn execute(&mut self, sql: &str) -> Result<(), MySqlError> {
         const QUERY: &[u8] = &[0x03];
         self.send_command(&[QUERY, sql.as_bytes()].concat()).await?;
         self.receive().await.map(drop)
     }
 
     /// Runs a query that returns exactly one value.
-    pub(super) async fn select(&mut self, sql: &str) -> Result<String, MySqlError> {
+    pub(in crate::source::mysql) async fn select(
+        &mut self,
+        sql: &str,
+    ) -> Result<String, MySqlError> {
         self.execute(sql).await?;
         let (_column, _end_of_columns) = (self.receive().await?, self.receive().await?);
         let (row, _end_of_rows) = (self.receive().await?, self.receive().await?);
@@ -132,7 +135,10 @@ impl Exchange {
     }
 
     /// Sends the first packet of a command.
-    pub(super) async fn send_command(&mut self, packet: &[u8]) -> Result<(), MySqlError> {
+    pub(in crate::source::mysql) async fn send_command(
+        &mut self,
+        packet: &[u8],
+    ) -> Result<(), MySqlError> {
         self.packets.sequence = 0;
         self.send(packet).await
     }
@@ -157,7 +163,7 @@ impl Exchange {
         }
     }
 
-    pub(super) async fn receive(&mut self) -> Result<Vec<u8>, MySqlError> {
+    pub(in crate::source::mysql) async fn receive(&mut self) -> Result<Vec<u8>, MySqlError> {
         self.wait().await?;
         Ok(self.packets.finish().to_vec())
     }
