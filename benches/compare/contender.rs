@@ -96,6 +96,17 @@ pub enum Goal {
     Throughput,
     /// Debezium polls for changes every millisecond, and its producer does not linger.
     Latency,
+    /// Like `Throughput`, but the relay begins with the rows that the outbox has.
+    Snapshot,
+}
+
+impl Goal {
+    pub fn snapshot_mode(self) -> &'static str {
+        match self {
+            Self::Throughput | Self::Latency => "no_data",
+            Self::Snapshot => "initial",
+        }
+    }
 }
 
 /// The source, destination and tuning of a relay.
@@ -215,7 +226,7 @@ database.dbname={}
 slot.name={}
 publication.name=bench
 publication.autocreate.mode=disabled
-snapshot.mode=no_data
+snapshot.mode={}
 table.include.list=public.outbox
 ",
             spec.link.host,
@@ -223,6 +234,7 @@ table.include.list=public.outbox
             spec.testbed.ssl_mode(),
             spec.database,
             spec.slot,
+            spec.goal.snapshot_mode(),
         );
         let mut text = format!(
             "name=outbox\n{}tombstones.on.delete=false\n{}",

@@ -20,7 +20,7 @@ pub fn connector_properties(contender: Contender, goal: Goal) -> String {
         (Contender::OutboxdExactlyOnce, _) => "outboxd.exactly.once.fallback=none",
         (_, Goal::Latency) => "transaction.boundary=poll",
         // The task sends nothing during a commit, so it is fastest with few of them.
-        (_, Goal::Throughput) => {
+        (_, Goal::Throughput | Goal::Snapshot) => {
             "transaction.boundary=interval\ntransaction.boundary.interval.ms=250"
         }
     };

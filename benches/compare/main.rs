@@ -41,6 +41,7 @@ mod rabbitmq;
 mod ratios;
 mod report;
 mod run;
+mod snapshot;
 mod sql_reader;
 mod stream_reader;
 mod summary;
@@ -74,8 +75,8 @@ struct BenchOptions {
     #[arg(long, visible_alias = "turns", default_value_t = 3)]
     runs: usize,
     /// Benchmarks to run: drain, polling-drain, polling-latency, polling-idle, polling-cost, mapped-bare,
-    /// mapped-large, mapped-history, changes, audit, wal-cost, rabbitmq, mysql, latency, crash, idle. `polling` and
-    /// `mapped` select all with that prefix. Default: all.
+    /// mapped-large, mapped-history, changes, audit, wal-cost, rabbitmq, mysql, snapshot-postgresql, snapshot-mysql,
+    /// latency, crash, idle. `polling`, `mapped` and `snapshot` select all with that prefix. Default: all.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Backlogs to drain: single, fifty, million, 1k, 10k, foreign, single-5m, topics-50, topics-500,
@@ -202,6 +203,7 @@ async fn measure(options: &BenchOptions) {
     if options.includes_benchmark("mysql") {
         mysql::measure(&testbed, options, &mut report).await;
     }
+    Box::pin(snapshot::measure(&testbed, options, &mut report)).await;
     if options.includes_benchmark("latency") {
         latency::measure(&testbed, options, &mut report).await;
         report.save(options);

@@ -4,10 +4,10 @@ mod dump;
 mod server;
 
 pub use self::dump::dump;
+pub use self::server::{Server, Session};
 
 use futures_util::future::OptionFuture;
 
-use self::server::Server;
 use crate::backlog::{Backlog, BacklogShape, shape};
 use crate::comparison::{ComparedDrain, Comparison};
 use crate::contender::{Contender, Goal, Relay, RelaySpec};
@@ -118,13 +118,13 @@ async fn run_reader(server: &Server, shape: BacklogShape) -> ComparedDrain {
         .with_cpu_of_others(None, Some(server.cpu_seconds() - before))
 }
 
-/// Creates the topics and files for one drain, and lets the relay store the current position.
-async fn prepare_relay<'t>(
-    testbed: &'t Testbed,
+/// Writes the files of a relay that reads the server.
+pub fn configure_relay(
+    run: &BenchRun<'_>,
     server: &Server,
     contender: Contender,
-) -> (BenchRun<'t>, Relay) {
-    let run = BenchRun::begin(testbed).await;
+    goal: Goal,
+) -> Relay {
     let source = format!(
         "connector.class=io.debezium.connector.mysql.MySqlConnector
 database.hostname={}
@@ -133,20 +133,31 @@ database.ssl.mode=required
 database.user=debezium
 database.password=dbz
 database.server.id=184054
-snapshot.mode=no_data
+snapshot.mode={}
 table.include.list=bench.outbox[0-9]*
 schema.history.internal=io.debezium.storage.file.history.FileSchemaHistory
 schema.history.internal.file.filename={}
 ",
         server.link.host,
         server.port,
+        goal.snapshot_mode(),
         scratch_dir("bench").join("history").display(),
     );
     let spec = RelaySpec {
         other_source: Some(source),
-        ..run.relay_spec(&server.link, "bench", Goal::Throughput)
+        ..run.relay_spec(&server.link, "bench", goal)
     };
-    let relay = Relay::new(contender, &spec);
+    Relay::new(contender, &spec)
+}
+
+/// Creates the topics and files for one drain, and lets the relay store the current position.
+async fn prepare_relay<'t>(
+    testbed: &'t Testbed,
+    server: &Server,
+    contender: Contender,
+) -> (BenchRun<'t>, Relay) {
+    let run = BenchRun::begin(testbed).await;
+    let relay = configure_relay(&run, server, contender, Goal::Throughput);
     let mut process = relay.start();
     eventually("the position is stored", async || {
         assert!(!process.has_exited(), "{}", relay.log());

@@ -15,6 +15,7 @@ use crate::contender::Contender;
 use crate::mapped::{self, MappedResult};
 use crate::overview::Overview;
 use crate::polling::{self, IdleQueries};
+use crate::snapshot::{self, SnapshotResult};
 use crate::testbed::Testbed;
 use crate::{exactly_once, machine, mysql, rabbitmq, ratios};
 
@@ -44,6 +45,7 @@ pub struct Report {
     pub mapped: Vec<MappedResult>,
     pub rabbitmq: Vec<ComparedDrain>,
     pub mysql: Vec<ComparedDrain>,
+    pub snapshots: Vec<SnapshotResult>,
 }
 
 /// The result of delivering, reading or sending one backlog. CPU is in seconds per million events.
@@ -261,6 +263,7 @@ impl Report {
             mapped: Vec::new(),
             rabbitmq: Vec::new(),
             mysql: Vec::new(),
+            snapshots: Vec::new(),
         }
     }
 
@@ -284,6 +287,7 @@ impl Report {
         mapped::write_tables(&mut text, &self.mapped);
         comparison::write_tables(&mut text, &rabbitmq::COMPARISON, &self.rabbitmq);
         comparison::write_tables(&mut text, &mysql::COMPARISON, &self.mysql);
+        snapshot::write_tables(&mut text, &self.snapshots);
         self.latency_table(&mut text);
         ratios::write_tables(&mut text, self);
         exactly_once::write_table(&mut text, self);

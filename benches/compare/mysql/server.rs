@@ -13,6 +13,7 @@ use crate::support::services::{dev_script_path, scratch_dir};
 use crate::{BenchOptions, machine};
 
 const SCHEMA: &str = include_str!("backlog.sql");
+const EXISTING_ROWS: &str = include_str!("existing_rows.sql");
 const READERS_SQL: &str =
     "SELECT id FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'";
 
@@ -89,6 +90,11 @@ impl Server {
         self.sum("SHOW BINARY LOGS") - before
     }
 
+    /// Fills the outbox with rows that are not in the binlog.
+    pub fn insert_existing_rows(&self, rows: u64) {
+        self.execute(&format!("SET @rows = {rows}; {EXISTING_ROWS}"));
+    }
+
     /// Runs SQL for the table of each tenant that the shape has, and returns their number.
     fn for_each_tenant(&self, shape: BacklogShape, sql: impl Fn(String) -> String) -> u64 {
         let count = shape
@@ -115,9 +121,28 @@ impl Server {
         format!("{}:{}", self.link.host, self.port)
     }
 
-    pub fn cpu_seconds(&self) -> f64 {
+    fn pid(&self) -> u32 {
         let pid = std::fs::read_to_string(self.dir.join("pid")).expect("the server's process ID");
-        machine::cpu_seconds(pid.trim().parse().expect("a number")).expect("the server is running")
+        pid.trim().parse().expect("a number")
+    }
+
+    pub fn cpu_seconds(&self) -> f64 {
+        machine::cpu_seconds(self.pid()).expect("the server is running")
+    }
+
+    /// Returns the size of the sessions' temporary tables and of the sort files, which have no names.
+    pub fn temporary_bytes(&self) -> u64 {
+        let size = |entry: std::io::Result<std::fs::DirEntry>| {
+            let descriptor = entry.ok()?.path();
+            let target = descriptor.read_link().ok()?.display().to_string();
+            let is_temporary = target.ends_with("(deleted)") || target.contains("#innodb_temp");
+            is_temporary.then_some(descriptor.metadata().ok()?.len())
+        };
+        let descriptors = std::fs::read_dir(format!("/proc/{}/fd", self.pid()));
+        descriptors
+            .expect("the server's files")
+            .filter_map(size)
+            .sum()
     }
 
     pub async fn session(&self) -> Session {
@@ -145,6 +170,11 @@ impl Session {
     async fn readers(&self) -> Vec<u64> {
         let readers = self.0.lock().await.query(READERS_SQL).await;
         readers.expect("the sessions")
+    }
+
+    /// Returns the values of a query's only column.
+    pub async fn texts(&self, sql: &str) -> Vec<String> {
+        self.0.lock().await.query(sql).await.expect("a result")
     }
 
     pub async fn has_reader(&self) -> bool {
