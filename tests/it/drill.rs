@@ -11,6 +11,7 @@ mod report;
 mod site;
 mod steps;
 mod teardown;
+mod unsent_rows;
 mod workers;
 
 use std::path::Path;
@@ -43,10 +44,13 @@ async fn ordinary_month_needs_no_person() {
     for (name, step) in steps {
         site.begin_step(name).await;
         step.perform(&mut site).await;
-        let row = site.end_step(name).await;
+        let mut row = site.end_step(name).await;
 
         println!("{row}");
         assert!(row.is_delivering, "even a restart does not resume delivery");
+        if matches!(step, Step::FirstStart) {
+            row.alerts_and_crashes.remove(unsent_rows::EXPECTED_ALERT);
+        }
         if matches!(step, Step::PlantedLoss) {
             assert!(row.tally.missing > 0, "the oracle has not noticed the loss");
         }

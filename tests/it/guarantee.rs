@@ -15,6 +15,7 @@ mod envelope;
 mod first_start;
 pub mod form;
 mod log;
+pub mod old_rows;
 mod one_row;
 pub mod oracle;
 mod outboxes;

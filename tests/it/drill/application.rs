@@ -11,7 +11,8 @@ use tokio_postgres::Client;
 
 use super::database::{self, OUTBOXES};
 use crate::guarantee::oracle::{Event, Promise};
-use crate::guarantee::writer::{new_event, transaction_sql};
+use crate::guarantee::writer::{IdType, new_event, transaction_sql};
+use crate::support::database::execute;
 use crate::support::eventually;
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
@@ -75,7 +76,8 @@ impl Journal {
         let turn = id % keys.len();
         let (table, rows) = OUTBOXES[turn % OUTBOXES.len()];
         let event = new_event(id, &keys[turn], table, rows);
-        let sql = transaction_sql(&event, self.types[turn / KEYS_PER_TYPE], "payload");
+        let aggregate_type = self.types[turn / KEYS_PER_TYPE];
+        let sql = transaction_sql(&event, IdType::Number, aggregate_type, "payload");
 
         self.new_events.push(event);
         self.times.push(SystemTime::now());
@@ -90,8 +92,17 @@ pub struct Application {
 }
 
 impl Application {
-    pub fn start(&mut self, port: u16, types: &[&'static str]) {
-        self.journal().types = types.to_vec();
+    /// Commits events without a pause, before the steady load starts. Returns their IDs.
+    pub async fn write_at_once(&self, session: &Client, count: usize) -> Range<usize> {
+        let first = self.journal().next_id();
+        for _ in 0..count {
+            let (_, sql) = self.journal().prepare();
+            execute(session, &sql).await;
+        }
+        first..first + count
+    }
+
+    pub fn start(&mut self, port: u16) {
         self.task
             .spawn(keep_writing(port, Arc::clone(&self.journal)));
     }

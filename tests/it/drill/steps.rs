@@ -5,7 +5,7 @@ use uuid::Uuid;
 use super::database::{NAME, OUTBOXES, RELAY_ROLE};
 use super::site::Site;
 use super::workers::{DATABASE_SECRET, KAFKA_SECRET, topic_of};
-use super::{age, lost_slot};
+use super::{age, lost_slot, unsent_rows};
 
 /// The aggregate types. The topic of the first gets more partitions, that of the second is
 /// recreated, and the connector must create that of the third.
@@ -125,8 +125,9 @@ async fn start_replicas(site: &mut Site) {
     }
     site.start_monitoring().await;
 
-    site.application
-        .start(site.database.port, &[ORDER, PAYMENT]);
+    site.application.journal().types = vec![ORDER, PAYMENT];
+    unsent_rows::write(site).await;
+    site.application.start(site.database.port);
     site.application.wait_for_writes(EARLIER_EVENTS).await;
 
     site.workers.register().await;
@@ -135,6 +136,7 @@ async fn start_replicas(site: &mut Site) {
 
     site.database.wait_until_slot_is_read().await;
     site.database.declare_slot().await;
+    unsent_rows::assert_bad_row_is_a_dead_letter(site);
 }
 
 async fn update_connector(site: &mut Site) {

@@ -6,7 +6,7 @@ use super::oracle::{Event, Oracle, Process, Promise, assert_commands_agree};
 use super::relay::{Gap, Relay, Verdict};
 use super::source::{Loss, Source};
 pub use super::writer::Rows;
-use super::writer::{new_event, transaction_sql};
+use super::writer::{IdType, new_event, transaction_sql};
 use crate::support::missing_events::{replay_commands, run_as_printed};
 use crate::support::services::Services;
 use crate::support::topic::{self, TopicReader};
@@ -14,7 +14,7 @@ use crate::support::topic::{self, TopicReader};
 /// The table that a deployment lists at first.
 pub const OUTBOX: &str = "outbox";
 /// The aggregate type of ordinary events, whose topic exists.
-const ORDER: &str = "order";
+pub const ORDER: &str = "order";
 /// The size of the largest batch that a topic accepts.
 pub const MAX_MESSAGE_BYTES: usize = 20_000;
 
@@ -26,6 +26,8 @@ pub struct Deployment {
     pub source: Box<dyn Source>,
     pub kafka: String,
     payload_column: &'static str,
+    /// The tables whose IDs are UUIDs.
+    uuid_tables: Vec<String>,
     /// The gaps that the last repair has left open.
     unproven_gaps: Vec<Gap>,
 }
@@ -50,6 +52,7 @@ impl Deployment {
             source,
             kafka: kafka.to_owned(),
             payload_column: "payload",
+            uuid_tables: Vec::new(),
             unproven_gaps: Vec::new(),
         };
         deployment.oracle.form = deployment.source.form();
@@ -86,6 +89,13 @@ impl Deployment {
     pub async fn create_outbox(&self, table: &str) {
         self.source.create_table(table).await;
         self.enable(table).await;
+    }
+
+    /// Like [`Self::create_outbox`], for a table in which only a time records the order.
+    pub async fn create_outbox_with_uuids(&mut self, table: &str) {
+        self.source.create_table_with_uuids(table).await;
+        self.enable(table).await;
+        self.uuid_tables.push(table.to_owned());
     }
 
     pub async fn enable(&self, table: &str) {
@@ -159,6 +169,47 @@ impl Deployment {
         self.source.execute_as_application(&sql).await;
     }
 
+    /// Commits an event and then removes its aggregate type, so that it has no topic. Returns its ID.
+    pub async fn write_unroutable(&mut self, table: &str) -> usize {
+        let id = self.write(table, 1, Rows::Kept).await[0];
+        self.update_rows(&[id], "aggregatetype = NULL").await;
+        id
+    }
+
+    /// Updates the rows of these events, which are in one table.
+    pub async fn update_rows(&self, ids: &[usize], assignment: &str) {
+        let (table, condition) = self.locate_rows(ids);
+        let sql = format!("UPDATE {table} SET {assignment} WHERE {condition}");
+        self.source.execute_as_application(&sql).await;
+    }
+
+    /// Deletes the rows of these events, which are in one table, and thereby gives the events up.
+    pub async fn delete_rows(&mut self, ids: &[usize]) {
+        let (table, condition) = self.locate_rows(ids);
+        let sql = format!("DELETE FROM {table} WHERE {condition}");
+        self.source.execute_as_application(&sql).await;
+
+        for id in ids {
+            self.oracle.events[id - 1].has_row = false;
+        }
+        self.give_up(ids);
+    }
+
+    /// Returns the table of these events, and the condition that selects their rows.
+    fn locate_rows(&self, ids: &[usize]) -> (&str, String) {
+        let table = &self.oracle.events[ids[0] - 1].table;
+        let literals = Vec::from_iter(ids.iter().map(|id| self.id_type(table).literal(*id)));
+        (table, format!("id IN ({})", literals.join(", ")))
+    }
+
+    fn id_type(&self, table: &str) -> IdType {
+        if self.uuid_tables.iter().any(|name| name == table) {
+            IdType::Uuid
+        } else {
+            IdType::Number
+        }
+    }
+
     fn next_id(&self) -> usize {
         self.oracle.events.len() + 1
     }
@@ -174,7 +225,8 @@ impl Deployment {
 
     /// Tells the oracle of an event, and returns the statements of its transaction.
     fn prepare(&mut self, event: Event, aggregate_type: &str) -> String {
-        let sql = transaction_sql(&event, aggregate_type, self.payload_column);
+        let id_type = self.id_type(&event.table);
+        let sql = transaction_sql(&event, id_type, aggregate_type, self.payload_column);
         if !event.has_row && self.source.form() == Form::Envelope {
             self.oracle.owed_removals.insert(event.id, 2);
         }
@@ -261,13 +313,18 @@ impl Deployment {
         self.source.wait_until_released().await;
     }
 
+    pub async fn kill(&mut self) {
+        self.relay.kill();
+        self.source.wait_until_released().await;
+    }
+
     pub async fn restart(&mut self) {
         self.stop().await;
         self.start().await;
     }
 
     /// Runs the command or the SQL that a message gives. If it has neither, `check` has the SQL.
-    async fn run_printed_fix(&self, message: &str) {
+    pub async fn run_printed_fix(&self, message: &str) {
         if let Some(arguments) = find_between(message, "`outboxd skip ", "`") {
             run_as_printed(&format!("skip {arguments}")).assert_exit(0, &[]);
         } else if let Some(arguments) = find_between(message, ", run `outboxd setup ", "`")
@@ -364,6 +421,18 @@ impl Deployment {
 
     pub fn read_missing(&mut self) -> Vec<usize> {
         self.oracle.read_missing()
+    }
+
+    pub fn count_copies(&mut self, id: usize) -> usize {
+        self.oracle.count_copies(id)
+    }
+
+    pub async fn wait_for_event(&mut self, id: usize) {
+        self.oracle.wait_for_event(&self.relay, id).await;
+    }
+
+    pub fn assert_none_is_overtaken(&mut self) {
+        self.oracle.assert_none_is_overtaken();
     }
 
     pub async fn wait_for_last_event(&mut self) {

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::writer::parse_id;
 use crate::support::outboxd::Setup;
 use crate::support::topic::Record;
 
@@ -98,7 +99,7 @@ impl Form {
     pub fn read(self, record: &Record) -> Content {
         match self {
             Self::Routed => Content::Event {
-                id: record.id().parse().expect("a numeric ID"),
+                id: parse_id(&record.id()),
                 key: record.key_text().to_string(),
                 payload: record.value_text().to_string(),
             },

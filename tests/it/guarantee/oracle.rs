@@ -156,13 +156,18 @@ impl Oracle {
         let is_reported = |verdict: &Verdict| verdict.has_cause(causes).then_some(());
         let result = relay.try_wait_until(&description, is_reported).await;
 
-        self.read_topics();
-        self.assert_first_copies_in_order();
+        self.assert_none_is_overtaken();
 
         match result {
             Ok(()) => Process::KeepsRunning,
             Err(_) => Process::RefusedToStart,
         }
+    }
+
+    /// Checks that no event has arrived before an earlier one of its key.
+    pub fn assert_none_is_overtaken(&mut self) {
+        self.read_topics();
+        self.assert_first_copies_in_order();
     }
 
     /// Checks that the connector either delivers every event or reports some problem, for a case in
@@ -233,6 +238,19 @@ impl Oracle {
         relay
             .wait_until("the last event is delivered", has_arrived)
             .await;
+    }
+
+    pub async fn wait_for_event(&mut self, relay: &Relay, id: usize) {
+        let has_arrived = |_: &Verdict| (self.count_copies(id) > 0).then_some(());
+        let description = format!("event {id} is delivered");
+        relay.wait_until(&description, has_arrived).await;
+    }
+
+    /// Returns how often an event has arrived.
+    pub fn count_copies(&mut self, id: usize) -> usize {
+        self.read_topics();
+        let copies = self.arrivals.iter().filter(|arrival| arrival.id == id);
+        copies.count()
     }
 
     pub fn has_last_event(&mut self) -> bool {

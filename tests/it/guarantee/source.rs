@@ -89,6 +89,19 @@ pub trait Source {
     /// `payload`, and a creation time. It belongs to the application.
     async fn create_table(&self, table: &str);
 
+    /// Like [`Self::create_table`], but `id` is a UUID, and the time is called `event_date`.
+    async fn create_table_with_uuids(&self, _table: &str) {
+        unreachable!("this source sends no existing rows");
+    }
+
+    /// Lets new rows take the place of deleted ones, if the database needs a command for that.
+    async fn reclaim_space(&self, _table: &str) {}
+
+    /// Runs a migration of the application that copies every row to new storage.
+    async fn rewrite_table(&self, _table: &str) {
+        unreachable!("this source sends no existing rows");
+    }
+
     /// Does whatever is still needed for the connector to read a table and its changes.
     async fn enable(&self, table: &str, setup: &Setup);
 

@@ -2,7 +2,7 @@
 //!
 //! A slow broker is imitated by a producer that has one record in flight, and lingers before it sends it.
 
-mod surfaces;
+pub(super) mod surfaces;
 
 use async_trait::async_trait;
 

@@ -144,6 +144,20 @@ impl Source for Binlog {
         self.execute_as_application(&sql).await;
     }
 
+    async fn create_table_with_uuids(&self, table: &str) {
+        let sql = format!(
+            "CREATE TABLE {table} (id char(36) PRIMARY KEY, aggregatetype varchar(64), \
+             aggregateid varchar(64), payload text, \
+             event_date timestamp(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6))"
+        );
+        self.execute_as_application(&sql).await;
+    }
+
+    async fn rewrite_table(&self, table: &str) {
+        let sql = format!("ALTER TABLE {table} ADD token int NULL, ALGORITHM = COPY");
+        self.execute_as_application(&sql).await;
+    }
+
     async fn enable(&self, table: &str, setup: &Setup) {
         let script = print_setup_script(setup, &self.qualify(table));
         self.database.execute(&script).await;

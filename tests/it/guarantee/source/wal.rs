@@ -26,6 +26,9 @@ pub enum Publication {
     ForAllTables,
     /// None. The file says `all_tables`, for which PostgreSQL requires a superuser.
     CreatedByConnector,
+    /// None. The file says `filtered`, and the role is a member of the application's, so that the
+    /// connector adds each outbox by itself.
+    ExtendedByConnector,
 }
 
 /// A database whose name is also that of the connector's role, publication and slot.
@@ -73,6 +76,10 @@ impl Wal {
             Publication::CreatedByConnector => {
                 wal.execute(&format!("ALTER ROLE {name} SUPERUSER")).await;
             }
+            Publication::ExtendedByConnector => {
+                let application = wal.database.application_role();
+                wal.execute(&format!("GRANT {application} TO {name}")).await;
+            }
         }
         wal
     }
@@ -115,6 +122,7 @@ impl Source for Wal {
 
         let mode = match self.publication {
             Publication::CreatedByConnector => "all_tables",
+            Publication::ExtendedByConnector => "filtered",
             Publication::OfOutboxes | Publication::ForAllTables => "disabled",
         };
         setup.set("publication.autocreate.mode", mode);
@@ -175,6 +183,23 @@ impl Source for Wal {
     async fn create_table(&self, table: &str) {
         self.execute_as_application(&postgres_table_sql(table))
             .await;
+    }
+
+    async fn create_table_with_uuids(&self, table: &str) {
+        let sql = format!(
+            "CREATE TABLE {table} (id uuid PRIMARY KEY, aggregatetype text, aggregateid text, \
+             payload text, event_date timestamptz NOT NULL DEFAULT now())"
+        );
+        self.execute_as_application(&sql).await;
+    }
+
+    async fn reclaim_space(&self, table: &str) {
+        self.execute(&format!("VACUUM {table}")).await;
+    }
+
+    async fn rewrite_table(&self, table: &str) {
+        let sql = format!("ALTER TABLE {table} ADD token uuid DEFAULT gen_random_uuid()");
+        self.execute_as_application(&sql).await;
     }
 
     async fn enable(&self, table: &str, _setup: &Setup) {
