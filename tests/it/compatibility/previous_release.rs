@@ -2,6 +2,8 @@
 //!
 //! `OUTBOXD_TEST_PREVIOUS_BINARY` names that binary, which `.ci/scheduled upgrade` builds.
 
+mod snapshots;
+
 use std::path::PathBuf;
 
 use crate::guarantee::deployment::{Deployment, OUTBOX, Rows};
