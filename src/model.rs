@@ -131,9 +131,9 @@ pub use shell_word::shell_word;
 pub(crate) use size::format_size;
 pub use slot::{SlotView, WalStatus};
 pub(crate) use source_kind::{ConnectorClass, DatabaseKind, SourceKind};
-pub(crate) use sql_fragment::{Assignment, Predicate, ValueKind};
+pub(crate) use sql_fragment::{Assignment, PlainSelect, Predicate, ValueKind};
 pub(crate) use table::{
-    CarriedSettings, MappingOptions, SourceTopics, StateOptions, TypeName, TypeNames, TypeVariant,
+    CarriedSettings, MappingOptions, SnapshotNarrowing, SnapshotQuery, SourceTopics, StateOptions, TypeName, TypeNames, TypeVariant,
     UnroutedTables, UserType, WorkTable,
 };
 pub use table::{

@@ -9,7 +9,7 @@ use super::{
     ContextHeaders, DeliveryOptions, Heartbeat, Http, Log, OffsetStore, OnFatal, PoisonPolicy,
 };
 use crate::model::{
-    AvroConverter, AvroConverters, ChangeOptions, GapAuditOptions, SubmittedConfig,
+    AvroConverter, AvroConverters, ChangeOptions, GapAuditOptions, SnapshotNarrowing, SubmittedConfig,
 };
 use crate::sink::{SinkDriver, TransactionOptions};
 use crate::spelling::Spelling;
@@ -30,6 +30,8 @@ pub(crate) struct Settings {
     pub(crate) changes: Arc<ChangeOptions>,
     /// The settings of the automatic audits of a log's gaps.
     pub(crate) gap_audit: GapAuditOptions,
+    /// Debezium's options that narrow a snapshot.
+    pub(crate) snapshot_narrowing: Arc<SnapshotNarrowing>,
     /// The transforms applied before and after the router.
     pub(crate) transforms: Arc<router::TransformChain>,
     /// The settings for expanding JSON payloads, if enabled (`table.expand.json.payload`).

@@ -18,6 +18,7 @@ mod mapping;
 pub(super) mod message;
 pub(super) mod mysql;
 mod naming;
+mod narrowing;
 mod offsets;
 mod polling;
 pub(super) mod read;
@@ -197,6 +198,7 @@ pub(super) fn resolve(
         on_fatal: on_fatal?,
         poison: poison?,
         gap_audit,
+        snapshot_narrowing: Arc::new(narrowing::resolve(reader, database)),
         log: log?,
         offsets,
         worker_offsets,

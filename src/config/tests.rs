@@ -21,6 +21,7 @@ mod message;
 mod mounted;
 mod multiple_connectors;
 mod mysql;
+mod narrowing;
 pub(super) mod option_matrix;
 mod rabbitmq;
 mod readers;

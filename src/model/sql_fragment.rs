@@ -5,6 +5,7 @@
 
 mod clock;
 mod lexer;
+mod select;
 
 use std::fmt;
 
@@ -12,6 +13,7 @@ use super::DatabaseKind;
 use super::source_kind::SqlSyntax;
 use clock::{FutureCondition, advance_clocks};
 use lexer::{SqlToken, TokenKind, tokenize};
+pub(crate) use select::PlainSelect;
 
 /// A name in SQL text, which may be that of a column.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,6 +3,7 @@
 mod facts;
 mod filter;
 mod mapping;
+mod narrowing;
 mod selection;
 mod source_topics;
 mod unrouted;
@@ -12,6 +13,7 @@ pub use facts::{ColumnFacts, TableFacts};
 pub(crate) use facts::{TypeName, TypeNames, TypeVariant, UserType};
 pub use filter::{TableFilter, TableFilterError, UnmatchedEntry};
 pub(crate) use mapping::{CarriedSettings, MappingOptions, StateOptions};
+pub(crate) use narrowing::{SnapshotNarrowing, SnapshotQuery};
 pub use selection::{Disposition, DispositionResolver, IgnoreReason, TableKind, TableSelection};
 pub(crate) use source_topics::SourceTopics;
 pub(crate) use unrouted::UnroutedTables;

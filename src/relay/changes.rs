@@ -10,7 +10,8 @@
 //! - `predecessor` finds them again after the connector or its topic was renamed.
 //! - `abandoned` finds the position that a switch to polling has left behind.
 //! - `writer` stores both in the right order, and `recorder` decides when.
-//! - `snapshot` sends the rows that predate the position, in the order that `row_order` chooses.
+//! - `snapshot` sends the rows that predate the position, in the order that `row_order` chooses, unless
+//!   `narrowing` refuses that.
 //! - `obstacle` reports the unreadable places in the log, at which delivery stops.
 //! - `planner` registers the source's tables with the translator.
 //! - `preflight` runs the source's checks, for `check`, `run` and the other commands.
@@ -27,6 +28,7 @@ mod config;
 mod follow;
 mod ledger_access;
 mod lifecycle;
+mod narrowing;
 mod obstacle;
 mod peek;
 mod planner;

@@ -17,6 +17,7 @@ pub(super) fn to_released(connector: Connector) -> Result<AnyConfig, ConfigError
         Connector::Postgres(mut it) => {
             let carried = Arc::make_mut(&mut it.source.tables.carried);
             carried.snapshot_filter = it.capture.snapshot_filter;
+            carried.snapshot_narrowing = Arc::clone(&it.common.snapshot_narrowing);
             carried.gap_audit = it.common.gap_audit;
             carried.changes = Arc::clone(&it.common.changes);
             AnyConfig::Postgres(Config {
@@ -122,6 +123,7 @@ impl From<&Common> for Settings {
             http: common.http,
             settings: common.settings,
             gap_audit: Default::default(),
+            snapshot_narrowing: Arc::default(),
             written: Default::default(),
             spelling: crate::spelling::Spelling::default(),
         }
@@ -139,6 +141,7 @@ impl From<&Config> for PostgresSettings {
             },
             common: Settings {
                 changes: Arc::clone(&config.source.tables.carried.changes),
+                snapshot_narrowing: Arc::clone(&config.source.tables.carried.snapshot_narrowing),
                 gap_audit: config.source.tables.carried.gap_audit,
                 ..(&config.common).into()
             },

@@ -4,8 +4,8 @@ use super::Status;
 use super::Status::{Better, Honoured, Instead, NoEffect, OnlyDefault, Overruled, Renamed};
 use super::row::{OptionRow, SourceOverride};
 use super::table::{
-    ALL, BINLOG, EVENTS_NEVER_SKIPPED, FIXED_SNAPSHOT_METHOD, JAVA_ONLY, MYSQL, NO_SNAPSHOTS,
-    USE_DEAD_LETTER, WAL, connector, outboxd_option,
+    ALL, BINLOG, EVENTS_NEVER_SKIPPED, JAVA_ONLY, MYSQL,
+    USE_DEAD_LETTER, connector, outboxd_option,
 };
 
 const ALL_TRANSACTIONS: &str = "outboxd reads the transactions of every origin server";
@@ -21,7 +21,6 @@ const PUBLIC_KEY: Status =
 const TIME_ZONE: Status = Overruled(
     "a TIMESTAMP is always sent as the instant that it stores, whereas Debezium's snapshot shifts it if this is not the server's zone",
 );
-const WHOLE_SNAPSHOT: Status = Overruled("a snapshot sends all rows of every outbox");
 
 // Earlier releases accepted these options for any database without a warning.
 const OTHER_TLS_MODE: &[SourceOverride] = &[SourceOverride::status(
@@ -32,10 +31,6 @@ const ONE_DATABASE: &[SourceOverride] = &[SourceOverride::status(
     ALL,
     NoEffect("only the database specified by database.dbname is read"),
 )];
-const OTHER_SNAPSHOTS: &[SourceOverride] = &[
-    SourceOverride::status(WAL, NoEffect(FIXED_SNAPSHOT_METHOD)),
-    SourceOverride::status(ALL, NoEffect(NO_SNAPSHOTS)),
-];
 
 #[rustfmt::skip] // Keep one row per line, so that the list reads as a table.
 pub(super) const ROWS: &[OptionRow] = &[
@@ -86,8 +81,6 @@ pub(super) const ROWS: &[OptionRow] = &[
     connector("resolve.create.table.like.schema", "false", BINLOG, NoEffect("columns are read from the catalog, not from DDL"), "Whether Debezium looks up an unknown table that CREATE TABLE ... LIKE copies."),
     connector("include.query", "false", BINLOG, NoEffect("the event router does not send the source block, which would contain the statement"), "Whether change events include their SQL statement."),
     connector("min.row.count.to.stream.results", "1000", BINLOG, Better("a snapshot never holds a whole table in memory"), "Size from which a snapshot streams a table's rows."),
-    connector("snapshot.select.statement.overrides", "", BINLOG, WHOLE_SNAPSHOT, "Tables whose snapshot uses a custom query. For MySQL, it is rejected unless snapshot.mode is no_data.").with_exceptions(OTHER_SNAPSHOTS).without_router(OnlyDefault("outboxd.snapshot.filter selects the rows of the snapshot")),
-    connector("snapshot.include.collection.list", "", BINLOG, WHOLE_SNAPSHOT, "Tables that a snapshot reads. For MySQL, it is rejected if a snapshot is taken and the list may omit an outbox.").with_exceptions(OTHER_SNAPSHOTS).without_router(OnlyDefault("the snapshot reads every listed table")),
 
     // Value representation.
     connector("bigint.unsigned.handling.mode", "long", MYSQL, Honoured, "Representation of BIGINT UNSIGNED values: long, in which values from 2^63 are negative, or precise."),

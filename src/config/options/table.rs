@@ -17,9 +17,9 @@ const WORKER_MODE: &str =
 const OWN_BOUNDARIES: &str =
     "with exactly-once delivery, a transaction is committed as soon as the previous one has ended";
 const DEBEZIUM_SERVER_RUNTIME: &str = "this option configures the Debezium Server runtime";
-pub(super) const FIXED_SNAPSHOT_METHOD: &str =
+const FIXED_SNAPSHOT_METHOD: &str =
     "the snapshot reads all rows once from a single exported snapshot, without locks";
-pub(super) const NO_SNAPSHOTS: &str = "this source does not take snapshots";
+const NO_SNAPSHOTS: &str = "this source does not take snapshots";
 const NO_SCHEMA_HISTORY: &str = "outboxd neither reads nor writes a schema history";
 const SET_BY_ROUTER: &str = "the event router sets the topic and key of every record";
 const RETRIES_INDEFINITELY: &str = "outboxd retries indefinitely";
@@ -38,6 +38,10 @@ pub(super) const EVENTS_NEVER_SKIPPED: &str =
 pub(super) const USE_DEAD_LETTER: &str = "set outboxd.poison.policy=dead-letter to dead-letter such events and continue, or remove this option";
 const CONFIRMED_ON_ACK: &str =
     "outboxd resumes from the slot, so it advances as soon as events are acknowledged";
+const NARROWS_SNAPSHOT: Status = Instead(
+    "is not applied: outboxd refuses to take a snapshot that it would change, and the rows of an outbox that is added later are sent regardless",
+    "remove this option, and select a snapshot's rows with outboxd.snapshot.filter, outboxd.snapshot.order.by and table.include.list",
+);
 const NO_CHANGE_FEED: Status = Instead(
     "has no effect because outboxd does not read the change feed; it sends every pending event, however old, and marks its document",
     "remove this option; to skip old events, mark them as published before starting outboxd",
@@ -84,6 +88,7 @@ const SNAPSHOT_TUNING: &[SourceOverride] = &[
     ),
     SourceOverride::status(ALL, NoEffect(NO_SNAPSHOTS)),
 ];
+const WITHOUT_SNAPSHOTS: &[SourceOverride] = &[SourceOverride::status(ALL, NoEffect(NO_SNAPSHOTS))];
 const BINLOG_OPERATIONS: &[SourceOverride] = &[SourceOverride::ignored(
     BINLOG,
     "inserts, and updates that change the primary key, are always sent, and other changes are skipped without a report",
@@ -469,7 +474,10 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     connector("snapshot.mode.configuration.based.snapshot.on.data.error", "false", WAL_OR_BINLOG, Honoured, "Whether existing rows are sent again if the slot or the binlog position is lost. Applies only with snapshot.mode=configuration_based."),
     connector("snapshot.isolation.mode", "serializable", WAL, NoEffect(FIXED_SNAPSHOT_METHOD), "Transaction isolation level of the snapshot.").with_exceptions(SNAPSHOT_TUNING),
     connector("snapshot.locking.mode", "none", WAL, NoEffect(FIXED_SNAPSHOT_METHOD), "Determines how tables are locked during a snapshot.").with_exceptions(SNAPSHOT_TUNING),
-    connector("snapshot.query.mode", "select_all", WAL, NoEffect(FIXED_SNAPSHOT_METHOD), "Determines how the snapshot query is built.").with_exceptions(SNAPSHOT_TUNING).without_router(OnlyDefault(JAVA_ONLY)),
+    connector("snapshot.query.mode", "select_all", WAL_OR_BINLOG, NARROWS_SNAPSHOT, "Determines how the snapshot query is built.").with_exceptions(WITHOUT_SNAPSHOTS),
+    connector("snapshot.include.collection.list", "", WAL_OR_BINLOG, NARROWS_SNAPSHOT, "Tables that a snapshot reads.").with_exceptions(WITHOUT_SNAPSHOTS),
+    connector("snapshot.select.statement.overrides", "", WAL_OR_BINLOG, NARROWS_SNAPSHOT, "Tables whose snapshot uses a custom query.").with_exceptions(WITHOUT_SNAPSHOTS),
+    connector("snapshot.select.statement.overrides.*", "", WAL_OR_BINLOG, NoEffect("it is only compared with outboxd.snapshot.filter and outboxd.snapshot.order.by"), "The query for one of those tables.").with_exceptions(WITHOUT_SNAPSHOTS),
     connector("snapshot.*", "", WAL, NoEffect(FIXED_SNAPSHOT_METHOD), "Other snapshot settings.").with_exceptions(SNAPSHOT_TUNING),
     connector("incremental.snapshot.*", "", WAL, NoEffect(FIXED_SNAPSHOT_METHOD), "Incremental snapshot settings.").with_exceptions(SNAPSHOT_TUNING),
     connector("read.only", "false", WAL, NoEffect(FIXED_SNAPSHOT_METHOD), "Whether incremental snapshots write watermarks.").with_exceptions(SNAPSHOT_TUNING),

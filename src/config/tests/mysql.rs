@@ -176,8 +176,6 @@ fn options_that_would_select_other_events_are_refused_by_name() {
         ("connector.class", "MariaDbConnector"),
         ("gtid.source.includes", "3e11fa47-.*"),
         ("gtid.source.excludes", "3e11fa47-.*"),
-        ("snapshot.select.statement.overrides", "public.outbox"),
-        ("snapshot.include.collection.list", "public.orders"),
         ("snapshot.mode", "initial_only"),
         ("skipped.operations", "c"),
         ("converters", "boolean"),
@@ -191,14 +189,6 @@ fn options_that_would_select_other_events_are_refused_by_name() {
         warned_keys(&binlog(&[("gtid.source.includes", ".*")])),
         [""; 0]
     );
-    let complete = ("snapshot.include.collection.list", "public.out.*");
-    let no_snapshot = [
-        ("snapshot.select.statement.overrides", "public.outbox"),
-        ("snapshot.mode", "no_data"),
-    ];
-    for changes in [&[complete][..], &no_snapshot] {
-        assert_eq!(warned_keys(&binlog(changes)), [changes[0].0]);
-    }
 }
 
 #[test]

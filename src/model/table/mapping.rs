@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::model::{
-    Assignment, ChangeOptions, Computation, DocumentOptions, GapAuditOptions, Predicate, TableName,
+    Assignment, ChangeOptions, Computation, DocumentOptions, GapAuditOptions, Predicate, SnapshotNarrowing, TableName,
     ZoneSetting,
 };
 
@@ -36,6 +36,7 @@ pub(crate) struct MappingOptions {
 pub(crate) struct CarriedSettings {
     pub(crate) mapping: MappingOptions,
     pub(crate) snapshot_filter: Option<Predicate>,
+    pub(crate) snapshot_narrowing: Arc<SnapshotNarrowing>,
     pub(crate) gap_audit: GapAuditOptions,
     pub(crate) changes: Arc<ChangeOptions>,
 }

@@ -1,5 +1,6 @@
 //! Preflight checks for a connector that reads a change log.
 
+use super::narrowing::check_narrowing;
 use super::planner::ChangePlanner;
 use super::store::Positions;
 use super::{obstacle, predecessor};
@@ -50,7 +51,7 @@ impl<'c> ChangePreflight<'c> {
         let mut preflight = Self::inspect(settings, source, session, "").await?;
         let mut positions = Positions::for_command(settings, source);
         preflight.locate(source, &mut positions, session).await?;
-        preflight.report_gap();
+        preflight.check_start(source).await?;
         Ok(preflight)
     }
 
@@ -138,8 +139,20 @@ impl<'c> ChangePreflight<'c> {
         Ok(())
     }
 
+    /// Adds the findings about what precedes the log: a gap, and a snapshot that is due.
+    pub(super) async fn check_start(&mut self, source: &dyn ChangeSource) -> Result<(), Failure> {
+        self.report_gap();
+
+        if self.is_snapshot_due() && ensure_readable(&self.findings).is_ok() {
+            let narrowing = &self.planner.settings.snapshot_narrowing;
+            let refusal = Box::pin(check_narrowing(source, &self.tables, narrowing)).await?;
+            self.findings.extend(refusal);
+        }
+        Ok(())
+    }
+
     /// Adds the gap to the findings. If the settings accept it, the connector starts after it.
-    pub(super) fn report_gap(&mut self) {
+    fn report_gap(&mut self) {
         let Some(gap) = &self.gap else {
             return;
         };
@@ -194,7 +207,7 @@ pub(crate) async fn check_changes(config: &dyn ChangeConfig) -> Vec<Finding> {
             Err(Failure::Unfit(error)) => error.into_findings(),
             Err(error) => return Err(error),
         };
-        preflight.report_gap();
+        preflight.check_start(&*source).await?;
         results.extend(preflight.findings);
         results.extend(session.warnings());
         results.extend(store_findings);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::failover::apply_failover;
-use super::findings::{AwaitedTable, creation_options};
+use super::findings::{AwaitedTable, check_narrowing, creation_options};
 use super::holding_slot::HoldingSlot;
 use super::partition_topics::check_partition_topics;
 use super::survey::Survey;
@@ -202,6 +202,13 @@ impl<'c> FirstStart<'c> {
             self.status
                 .record_unsent(UnsentReason::NotInSnapshot, total);
             return Ok(None);
+        }
+
+        // Without a wait, the plan has asked this before anything was created.
+        if self.has_waited()
+            && let Some(refusal) = check_narrowing(&*session, stream, config).await?
+        {
+            return Err(refusal.into());
         }
 
         // Take the snapshot even if there are no rows: slot creation waits for open transactions, and

@@ -58,6 +58,8 @@ pub(crate) enum Trial {
     UnreadChanges,
     /// Compares the ages of the slot and its marker.
     SlotAge,
+    /// Looks for rows in the outboxes whose snapshot Debezium's options would change.
+    Narrowing,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,6 +75,8 @@ pub(crate) enum Refusal {
     /// A slot is foreign, still being created, or read by another client.
     SlotUnavailable,
     Checklist,
+    /// Debezium's options would change the snapshot that is due.
+    NarrowedSnapshot,
 }
 
 /// A change of the slots.
@@ -222,6 +226,10 @@ impl Situation {
                 Step::ContinuePublication,
             ),
             (true, Step::ReviewHistory),
+            (
+                self.may_narrow_snapshot && self.is_first_start_due(),
+                Step::Try(Trial::Narrowing),
+            ),
         ];
 
         // Gap detection cannot judge a slot for which it has no position.
@@ -283,9 +291,21 @@ impl Situation {
             || self.reader == Reader::OtherClient
         {
             Some(Refusal::SlotUnavailable)
+        } else if self.answers.is_snapshot_narrowed {
+            Some(Refusal::NarrowedSnapshot)
         } else {
             is_unfit.then_some(Refusal::Checklist)
         }
+    }
+
+    /// Returns whether the configured slot is known to come from a first start, once nothing prevents
+    /// that. The [predecessor](Trial::Predecessor) must have been looked for.
+    pub(crate) fn is_first_start_due(&self) -> bool {
+        !self.slots.configured.exists()
+            && self.answers.predecessor == Predecessor::None
+            && !self.is_store_unavailable
+            && !self.is_converting()
+            && !self.awaits_resumption()
     }
 
     fn can_continue_predecessor(&self) -> bool {

@@ -7,6 +7,7 @@ use super::first_start::{FirstStart, PendingSnapshot};
 use super::monitor::ServerMonitor;
 use super::plan::{Move, Outcome, Refusal, Step, Trial};
 use super::recovery_slot::{apply_move, hold_position, read_history};
+use super::situation::Fitness;
 use super::slot_guard::{SlotGuard, record_owner};
 use super::standby::stand_by;
 use super::survey::Survey;
@@ -203,6 +204,8 @@ impl WalPreflight<'_, '_> {
         let situation = &mut survey.situation;
         situation.has_claim = had_claim || is_claimed;
         situation.belongs_to_another = !self.slot_guard.admits(&survey.owner, config, has_streamed);
+        // An awaited table may need no snapshot, which only the first start can tell.
+        situation.may_narrow_snapshot &= has_streamed || !self.first_start.has_waited();
         Ok(survey)
     }
 
@@ -228,6 +231,8 @@ impl WalPreflight<'_, '_> {
             Step::Try(trial @ (Trial::CopiedSlot | Trial::UnreadChanges | Trial::SlotAge)) => {
                 survey.try_or_note(database, trial).await;
             }
+            // The checklist explains a table that cannot be read.
+            Step::Try(Trial::Narrowing) if survey.situation.checklist != Fitness::Met => {}
             Step::Try(trial) => Box::pin(survey.try_out(database, trial)).await?,
             Step::AwaitStore => return Err(refusal(survey.state.wait().as_slice())),
             Step::ContinuePredecessor => {

@@ -30,6 +30,8 @@ pub(crate) struct Situation {
 
     /// `snapshot.mode=when_needed`
     pub(crate) snapshots_when_needed: bool,
+    /// Whether one of Debezium's options that narrow a snapshot concerns an outbox.
+    pub(crate) may_narrow_snapshot: bool,
     /// `slot.drop.on.stop`
     pub(crate) drops_slot_on_stop: bool,
     pub(crate) is_exactly_once: bool,
@@ -123,6 +125,8 @@ pub(crate) struct Answers {
     pub(crate) is_unread: bool,
     /// Whether that slot has changes from before the publication, which pgoutput cannot read.
     pub(crate) has_unreadable_changes: bool,
+    /// Whether Debezium's options would change the snapshot that is due.
+    pub(crate) is_snapshot_narrowed: bool,
 }
 
 /// The slot that the connector has used under another `slot.name`.

@@ -114,6 +114,7 @@ impl Survey {
             },
             answers: Answers::default(),
             snapshots_when_needed: source.snapshot == SnapshotMode::WhenNeeded,
+            may_narrow_snapshot: findings::may_narrow_snapshot(stream, config),
             drops_slot_on_stop: source.drop_on_stop,
             is_exactly_once: Guarantee::for_wal(config).is_some(),
         };
@@ -162,6 +163,7 @@ impl Survey {
             Trial::FormerPublication => "the slot was read with another publication",
             Trial::FirstRead | Trial::UnreadChanges => "the slot has every row of the outbox",
             Trial::SlotAge => "the slot was recreated",
+            Trial::Narrowing => "Debezium's options would change the snapshot",
         };
         if let Err(error) = Box::pin(self.try_out(database, trial)).await {
             self.unknown.push(findings::cannot_tell(question, error));
@@ -212,6 +214,11 @@ impl Survey {
                     let warning = findings::younger_slot_warning(stream, config);
                     self.of_trials.extend(warning);
                 }
+            }
+            Trial::Narrowing => {
+                let refusal = findings::check_narrowing(database, stream, config).await?;
+                answers.is_snapshot_narrowed = refusal.is_some();
+                self.of_trials.extend(refusal);
             }
         }
         Ok(())

@@ -4,7 +4,7 @@ use crate::config::BinlogSettings;
 use crate::config::options::names::MODE;
 use crate::config::reader::ConfigReader;
 use crate::config::resolve::{mapping, sinks, source};
-use crate::model::{ConnectorClass, DatabaseKind, PatternList, TableName};
+use crate::model::{ConnectorClass, DatabaseKind, TableName};
 use crate::source::mysql::binlog::columns::ColumnNames;
 use crate::source::mysql::binlog::source::BinlogStart;
 use crate::source::mysql::options::MySqlOptions;
@@ -35,9 +35,6 @@ pub(in crate::config::resolve) fn binlog(
     let snapshot_order = mapping::column_list(reader, "outboxd.snapshot.order.by");
     let start = start(reader);
     let options = options?;
-    if let Some(BinlogStart::Snapshot | BinlogStart::SnapshotWhenNeeded) = start {
-        refuse_partial_snapshot(reader, options);
-    }
     Some(BinlogSettings {
         position_table: position_table(reader, options)?,
         server_id: server_id?,
@@ -79,30 +76,6 @@ fn start(reader: &mut ConfigReader<'_>) -> Option<BinlogStart> {
             SnapshotMode::Initial => BinlogStart::Snapshot,
             SnapshotMode::WhenNeeded => BinlogStart::SnapshotWhenNeeded,
         }),
-    }
-}
-
-/// Refuses the options with which Debezium's snapshot would send fewer rows than outboxd's.
-fn refuse_partial_snapshot(reader: &mut ConfigReader<'_>, options: &MySqlOptions) {
-    const TABLES: &str = "snapshot.include.collection.list";
-    const QUERIES: &str = "snapshot.select.statement.overrides";
-    let has_every_outbox = |list: &str| {
-        let outboxes = options.tables.named_outboxes().unwrap_or_default();
-        let is_listed = |table: &TableName| {
-            PatternList::new(list).is_ok_and(|it| it.matches(&table.to_string()) == Ok(true))
-        };
-        // A pattern in table.include.list can match tables that are not known yet.
-        let patterns = reader.text("table.include.list").unwrap_or_default();
-        outboxes.len() == patterns.split(',').count() && outboxes.iter().all(is_listed)
-    };
-    let omits_tables = reader.text(TABLES).is_some_and(|it| !has_every_outbox(it));
-    for (key, omits_rows) in [(TABLES, omits_tables), (QUERIES, reader.is_set(QUERIES))] {
-        if omits_rows {
-            let message = "outboxd's snapshot would send the rows that this option leaves out";
-            let fix = "remove this option, or set snapshot.mode=no_data and send the rows that \
-                       you need with `outboxd replay`";
-            reader.problem(key, message, fix);
-        }
     }
 }
 

@@ -43,7 +43,7 @@ impl<'c> ChangeRelay<'c> {
             }
             position?;
         }
-        preflight.report_gap();
+        preflight.check_start(&*self.source).await?;
         ensure_readable(&preflight.findings)?;
 
         let Some(start) = preflight.start.take() else {
