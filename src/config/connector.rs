@@ -9,7 +9,8 @@ use super::{
     ContextHeaders, DeliveryOptions, Heartbeat, Http, Log, OffsetStore, OnFatal, PoisonPolicy,
 };
 use crate::model::{
-    AvroConverter, AvroConverters, ChangeOptions, GapAuditOptions, SnapshotNarrowing, SubmittedConfig,
+    AvroConverter, AvroConverters, ChangeOptions, GapAuditOptions, SnapshotNarrowing,
+    SubmittedConfig,
 };
 use crate::sink::{SinkDriver, TransactionOptions};
 use crate::spelling::Spelling;

@@ -4,8 +4,7 @@ use super::Status;
 use super::Status::{Better, Honoured, Instead, NoEffect, OnlyDefault, Overruled, Renamed};
 use super::row::{OptionRow, SourceOverride};
 use super::table::{
-    ALL, BINLOG, EVENTS_NEVER_SKIPPED, JAVA_ONLY, MYSQL,
-    USE_DEAD_LETTER, connector, outboxd_option,
+    ALL, BINLOG, EVENTS_NEVER_SKIPPED, JAVA_ONLY, MYSQL, USE_DEAD_LETTER, connector, outboxd_option,
 };
 
 const ALL_TRANSACTIONS: &str = "outboxd reads the transactions of every origin server";

@@ -35,7 +35,12 @@ fn options_that_change_nothing_refuse_no_snapshot() {
         &[QUERIES],
         &[(QUERY, PENDING)],
         &[QUERIES, (QUERY, "select * from outbox;")],
-        &[QUERIES, (QUERY, PENDING), (FILTER, "sent_at  is null"), (ORDER, "seq, id")],
+        &[
+            QUERIES,
+            (QUERY, PENDING),
+            (FILTER, "sent_at  is null"),
+            (ORDER, "seq, id"),
+        ],
     ];
     for settings in cases {
         assert_eq!(refusal(settings, &["outbox"]), None, "{settings:?}");
@@ -52,15 +57,24 @@ fn refusal_has_the_equivalent_if_there_is_one() {
     }
 
     let advice = refusal(&[(TABLES, "public.outbox")], &["outbox", "other"]).unwrap();
-    assert!(advice.contains("`table.include.list=public.outbox`"), "{advice}");
+    assert!(
+        advice.contains("`table.include.list=public.outbox`"),
+        "{advice}"
+    );
 }
 
 #[test]
 fn no_value_is_advised_that_would_select_other_rows() {
     let cases: [(&[(&str, &str)], &[&str]); 4] = [
         (&[QUERIES, (QUERY, PENDING)], &["outbox", "other"]),
-        (&[QUERIES, (QUERY, "SELECT * FROM archive WHERE due")], &["outbox"]),
-        (&[QUERIES, (QUERY, "SELECT * FROM outbox LIMIT 5")], &["outbox"]),
+        (
+            &[QUERIES, (QUERY, "SELECT * FROM archive WHERE due")],
+            &["outbox"],
+        ),
+        (
+            &[QUERIES, (QUERY, "SELECT * FROM outbox LIMIT 5")],
+            &["outbox"],
+        ),
         (&[("snapshot.query.mode", "custom")], &["outbox"]),
     ];
     for (settings, outboxes) in cases {

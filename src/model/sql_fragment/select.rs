@@ -136,7 +136,11 @@ mod tests {
             "SELECT * FROM outbox ORDER BY lower(id)",
             "SELECT * FROM outbox; DELETE FROM outbox",
         ] {
-            assert_eq!(PlainSelect::parse(sql, DatabaseKind::Postgres), None, "{sql}");
+            assert_eq!(
+                PlainSelect::parse(sql, DatabaseKind::Postgres),
+                None,
+                "{sql}"
+            );
         }
     }
 

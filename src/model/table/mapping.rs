@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::model::{
-    Assignment, ChangeOptions, Computation, DocumentOptions, GapAuditOptions, Predicate, SnapshotNarrowing, TableName,
-    ZoneSetting,
+    Assignment, ChangeOptions, Computation, DocumentOptions, GapAuditOptions, Predicate,
+    SnapshotNarrowing, TableName, ZoneSetting,
 };
 
 /// The options that describe a table's rows. What is not set is detected.

@@ -6,8 +6,8 @@
 
 use crate::model::finding::Finding;
 use crate::model::{
-    DatabaseKind, MAX_LISTED_NAMES, MappingOptions, PatternList, PlainSelect, Predicate, TableName, advice,
-    list_names,
+    DatabaseKind, MAX_LISTED_NAMES, MappingOptions, PatternList, PlainSelect, Predicate, TableName,
+    advice, list_names,
 };
 
 /// What Debezium's options, and outboxd's own, say about the rows of a snapshot.
@@ -54,7 +54,9 @@ impl SnapshotNarrowing {
         outboxes: &[&TableName],
         with_rows: &[&TableName],
     ) -> Option<Finding> {
-        let option = with_rows.iter().find_map(|table| self.changing_option(table))?;
+        let option = with_rows
+            .iter()
+            .find_map(|table| self.changing_option(table))?;
         let is_changed = |table: &&&TableName| self.changing_option(table) == Some(option);
         let changed = list_names(with_rows.iter().filter(is_changed));
 
@@ -132,7 +134,8 @@ impl SnapshotNarrowing {
             return advise_in_general(option);
         };
 
-        let filter = condition.map(|condition| (MappingOptions::SNAPSHOT_FILTER, condition.to_owned()));
+        let filter =
+            condition.map(|condition| (MappingOptions::SNAPSHOT_FILTER, condition.to_owned()));
         let order = (!order_by.is_empty()).then(|| (Self::ORDER_BY, order_by.join(",")));
         let assignments = order.into_iter().chain(filter).map(|(key, value)| {
             // Backticks mark the end of a value, so they cannot enclose MySQL's quoted names.

@@ -33,7 +33,9 @@ pub(super) async fn check_narrowing(
 }
 
 async fn may_have_rows(reader: &dyn TableReader, table: &Table) -> Result<bool, Failure> {
-    let is_in_time = reader.open_newest(table, &RowSelection::default(), 1).await?;
+    let is_in_time = reader
+        .open_newest(table, &RowSelection::default(), 1)
+        .await?;
     if !is_in_time {
         return Ok(true);
     }

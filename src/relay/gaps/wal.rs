@@ -38,7 +38,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 pub(in crate::relay) use check::record_skip;
-pub(in crate::relay) use first_start::FirstStartNote;
+pub(in crate::relay) use first_start::{Abandonment, FirstStartNote, SnapshotExtent};
 pub(in crate::relay) use stored::KnownCluster;
 pub(crate) use stored::Stored;
 pub(crate) use stores::{Place, State, WalStore};

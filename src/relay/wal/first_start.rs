@@ -17,12 +17,12 @@ use crate::config::PostgresSettings;
 use crate::model::{Cause, Lsn, MAX_LISTED_NAMES, Problem, UnsentReason, Xid, quantity};
 use crate::ops;
 use crate::relay::error::Failure;
-use crate::relay::gaps::wal::{Gaps, Stored};
+use crate::relay::gaps::wal::{Gaps, SnapshotExtent, Stored};
 use crate::relay::stop::Stop;
 use crate::source::advisory::Advisory;
 use crate::source::postgres::{
-    OutboxFacts, PublicationAutocreate, SlotReader, SlotSession, SnapshotMode, SourceError,
-    SourceOptions, StreamFacts, ignore_deferrable_error,
+    OutboxFacts, PublicationAutocreate, SlotReader, SlotSession, SourceError, SourceOptions,
+    StreamFacts, ignore_deferrable_error,
 };
 use crate::source::report_during;
 
@@ -173,7 +173,8 @@ impl<'c> FirstStart<'c> {
 
         // Rows that were written during a wait without a position are newer than the connector.
         let awaited_since = session.read_wait_marker(source).await?;
-        let skips_rows = source.snapshot == SnapshotMode::NoData && awaited_since.is_none();
+        let extent = SnapshotExtent::select(source.snapshot, awaited_since);
+        let skips_rows = extent == SnapshotExtent::None;
         for outbox in stream.tables.iter().filter(|_| !skips_rows) {
             if let Some(refusal) = check_partition_topics(outbox, stream, config) {
                 return Err(Failure::Unusable(refusal.to_string()));
@@ -186,6 +187,7 @@ impl<'c> FirstStart<'c> {
             self.gaps.on_late_publication(&*session).await?;
         }
         let held = self.prepare(&*session, survey, None).await?;
+        self.holding_slot.narrow_snapshot(&*session, extent).await?;
 
         if let Some(held) = held
             && self
@@ -303,8 +305,12 @@ impl<'c> FirstStart<'c> {
             awaited_since,
             ..
         } = pending;
+        let extent = SnapshotExtent::select(self.config.source.snapshot, awaited_since);
         if let Some(held) = held {
             self.holding_slot.end_loss(&*session).await?;
+            self.holding_slot
+                .on_snapshot_begun(&*session, extent)
+                .await?;
             return Ok((held, session.begin_reading(None).await?));
         }
 
@@ -327,6 +333,9 @@ impl<'c> FirstStart<'c> {
         }
         self.holding_slot.end_loss(&*writer).await?;
         self.holding_slot.on_held(&*writer, note, true).await?;
+        self.holding_slot
+            .on_snapshot_begun(&*writer, extent)
+            .await?;
         Ok(snapshot)
     }
 

@@ -4,6 +4,9 @@
 //! come last. Until then, the holding slot keeps the events that are inserted and deleted again, across
 //! any interruption. The configured slot is then copied from it, and it is dropped.
 //!
+//! A snapshot that has begun is noted until it is complete. If the connector goes on without it, a gap
+//! takes the note's place first.
+//!
 //! Only a session that has claimed the configured slot creates, moves or replaces the holding slot.
 
 use std::time::Duration;
@@ -13,7 +16,7 @@ use tokio::time::sleep;
 use super::failover::apply_failover;
 use crate::config::PostgresSettings;
 use crate::model::{Lsn, SlotName};
-use crate::relay::gaps::wal::{FirstStartNote, Gaps, Stored};
+use crate::relay::gaps::wal::{Abandonment, FirstStartNote, Gaps, SnapshotExtent, Stored};
 use crate::source::postgres::{
     SlotFacts, SlotSession, SourceError, StreamFacts, ignore_deferrable_error,
 };
@@ -33,6 +36,8 @@ pub(super) struct HoldingSlot<'c> {
     has_successor: bool,
     /// Whether this process has held a position without knowing the stored state.
     is_provisional: bool,
+    /// Whether this process has completed the snapshot or opened its gap, even if the store missed that.
+    is_snapshot_settled: bool,
 }
 
 impl<'c> HoldingSlot<'c> {
@@ -44,6 +49,7 @@ impl<'c> HoldingSlot<'c> {
             note: None,
             has_successor: false,
             is_provisional: false,
+            is_snapshot_settled: false,
         }
     }
 
@@ -62,15 +68,29 @@ impl<'c> HoldingSlot<'c> {
         self.note.as_ref().is_some_and(|note| note.has_outbox)
     }
 
+    fn unfinished_snapshot(&self) -> SnapshotExtent {
+        let note = self.note.as_ref();
+        note.map_or(SnapshotExtent::None, FirstStartNote::unfinished_snapshot)
+    }
+
     /// Takes over what other processes have noted.
     pub(super) fn recall(&mut self, stream: &StreamFacts, stored: &Stored) {
         self.has_successor = stream.slot.is_some();
         self.is_provisional &= !self.has_successor;
+        self.is_snapshot_settled &= self.has_successor;
 
         let Some(mut stored) = stored.gaps.first_start.clone() else {
             self.note.take_if(|_| self.has_successor);
             return;
         };
+        // The other fields change below, and an earlier release's snapshot is known only from them.
+        let snapshot = if self.is_snapshot_settled {
+            SnapshotExtent::None
+        } else {
+            stored.unfinished_snapshot()
+        };
+        stored.set_unfinished_snapshot(snapshot);
+
         // Without the configured slot, the first start begins again, with today's outboxes.
         stored.tables.take_if(|_| !self.has_successor);
         if let Some(own) = &self.note {
@@ -157,18 +177,101 @@ impl<'c> HoldingSlot<'c> {
             let cause = self.describe_loss(&loss);
             let gap = self.gaps.open_first_start_gap(database, cause, &note);
             note.gap = Some(gap.await?);
+            note.set_unfinished_snapshot(self.unfinished_snapshot());
             self.note = Some(note);
         }
 
-        let note = self.note.as_ref();
-        if self.gaps.store().can_store() && note.is_some_and(|note| note.gap.is_some()) {
-            match self.gaps.store_first_start(database, note).await {
-                // The slot is the only other evidence of the loss, so it stays while the comment is locked.
-                Err(error) if error.class().is_transient() => return Err(error),
-                result => ignore_deferrable_error(result)?,
-            }
+        if self.note.as_ref().is_some_and(|note| note.gap.is_some()) {
+            self.store_loss(database).await?;
         }
         database.drop_slot(&self.name).await
+    }
+
+    /// Records that a snapshot is about to send its first row.
+    pub(super) async fn on_snapshot_begun(
+        &mut self,
+        database: &dyn SlotSession,
+        extent: SnapshotExtent,
+    ) -> Result<(), SourceError> {
+        self.is_snapshot_settled = false;
+        if let Some(note) = &mut self.note {
+            note.set_unfinished_snapshot(extent);
+        }
+        self.store(database).await
+    }
+
+    /// Stores a gap if an unfinished snapshot has rows that the first start will no longer send.
+    pub(super) async fn narrow_snapshot(
+        &mut self,
+        database: &dyn SlotSession,
+        extent: SnapshotExtent,
+    ) -> Result<(), SourceError> {
+        if self.unfinished_snapshot() <= extent {
+            return Ok(());
+        }
+        self.abandon_snapshot(database, Abandonment::ModeChanged)
+            .await
+    }
+
+    /// Stores a gap if another client has created the configured slot during the first start. That
+    /// slot cancels the snapshot. If the holding slot `is_left_behind`, it also lacks later events.
+    pub(super) async fn yield_to_slot(
+        &mut self,
+        database: &dyn SlotSession,
+        is_left_behind: bool,
+    ) -> Result<(), SourceError> {
+        if self.unfinished_snapshot() != SnapshotExtent::None {
+            return self
+                .abandon_snapshot(database, Abandonment::SlotCreated)
+                .await;
+        }
+
+        let cause = self.describe_loss("was passed by a slot that another client created");
+        let may_have_events = |note: &&mut FirstStartNote| note.has_outbox && note.gap.is_none();
+        let Some(note) = self.note.as_mut().filter(may_have_events) else {
+            return Ok(());
+        };
+        if is_left_behind {
+            let gap = self.gaps.open_first_start_gap(database, cause, note);
+            note.gap = Some(gap.await?);
+            self.store_loss(database).await?;
+        }
+        Ok(())
+    }
+
+    async fn abandon_snapshot(
+        &mut self,
+        database: &dyn SlotSession,
+        reason: Abandonment,
+    ) -> Result<(), SourceError> {
+        if let Some(note) = &self.note {
+            self.gaps.open_snapshot_gap(database, reason, note).await?;
+        }
+        self.settle_snapshot();
+        self.store_loss(database).await
+    }
+
+    fn settle_snapshot(&mut self) {
+        self.is_snapshot_settled = true;
+        if let Some(note) = &mut self.note {
+            note.set_unfinished_snapshot(SnapshotExtent::None);
+        }
+    }
+
+    /// Like [`Self::store`], for a new gap. The next step destroys the only other evidence of its loss,
+    /// and therefore waits while the store is locked.
+    async fn store_loss(&self, database: &dyn SlotSession) -> Result<(), SourceError> {
+        if !self.gaps.store().can_store() {
+            return Ok(());
+        }
+        match self
+            .gaps
+            .store_first_start(database, self.note.as_ref())
+            .await
+        {
+            Err(error) if error.class().is_transient() => Err(error),
+            result => ignore_deferrable_error(result),
+        }
     }
 
     fn describe_loss(&self, loss: &str) -> String {
@@ -223,6 +326,7 @@ impl<'c> HoldingSlot<'c> {
         self.end_gap(database).await?;
 
         note.gap = None;
+        note.set_unfinished_snapshot(self.unfinished_snapshot());
         note.has_outbox |= has_outbox;
         if note.has_outbox && (note.position.is_some() || self.gaps.store().is_topic()) {
             let slot = database.slot_facts(&self.name).await?;
@@ -268,12 +372,13 @@ impl<'c> HoldingSlot<'c> {
         ignore_deferrable_error(self.gaps.store_first_start(database, note).await)
     }
 
-    /// Records the outboxes that a [copy](Self::copy) will cover. The settings may list others before
-    /// its first checkpoint.
+    /// Records that no rows remain to be sent, and the outboxes that a [copy](Self::copy) will cover. The
+    /// settings may list others before its first checkpoint.
     pub(super) async fn note_coverage(
         &mut self,
         database: &dyn SlotSession,
     ) -> Result<(), SourceError> {
+        self.settle_snapshot();
         if let Some(note) = &mut self.note {
             note.tables = self.gaps.known_tables();
         }

@@ -350,7 +350,7 @@ impl WalPreflight<'_, '_> {
         }
     }
 
-    /// Puts an existing slot on record, and finishes a first start that was interrupted at its end.
+    /// Puts an existing slot on record, and ends a first start that has not ended itself.
     async fn take_over_slot(
         &mut self,
         database: &dyn SlotSession,
@@ -363,8 +363,13 @@ impl WalPreflight<'_, '_> {
             .holding_slot
             .as_ref()
             .zip(stream.slot.as_ref());
-        if slots.is_some_and(|(holding_slot, slot)| holding_slot.is_covered_by(slot)) {
-            self.first_start.holding_slot.release(database).await?;
+        let is_covered = slots.is_some_and(|(holding_slot, slot)| holding_slot.is_covered_by(slot));
+        let is_left_behind = slots.is_some() && !is_covered;
+
+        let holding_slot = &mut self.first_start.holding_slot;
+        holding_slot.yield_to_slot(database, is_left_behind).await?;
+        if is_covered {
+            holding_slot.release(database).await?;
         }
 
         self.gaps

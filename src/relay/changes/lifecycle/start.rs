@@ -127,7 +127,8 @@ impl<'c> ChangeRelay<'c> {
             outboxes: &outboxes,
             selection: selection_hash(self.context.config, self.source.origin().tables),
             earlier_rows: self.source.earlier_rows(),
-            time: start.time(),
+            // An outbox that is left out before its snapshot is complete has unsent rows of any age.
+            time: start.time().filter(|_| start.after_snapshot().is_none()),
         };
 
         self.writer.ledger.change(|record| match preflight.stored {

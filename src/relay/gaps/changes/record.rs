@@ -38,7 +38,7 @@ pub(in crate::relay) struct ListedOutboxes<'l> {
     /// The [`selection_hash`](crate::relay::gaps::ledger::selection_hash) of the settings.
     pub(in crate::relay) selection: u32,
     pub(in crate::relay) earlier_rows: EarlierRows,
-    /// The [time](crate::source::changes::LogOrder::time) of the position.
+    /// The [time](crate::source::changes::LogOrder::time) of the position, unless a snapshot is due there.
     pub(in crate::relay) time: Option<Timestamp>,
 }
 

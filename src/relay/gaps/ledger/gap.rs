@@ -95,6 +95,10 @@ pub(crate) struct Gap {
     pub(crate) skipped: Option<String>,
     /// Whether none of the tables had been streamed before, so that their whole statistics apply.
     pub(crate) has_only_new_tables: bool,
+    /// For an abandoned snapshot, the oldest transaction that can have committed after its position. The
+    /// rows of earlier ones are owed only if they match `outboxd.snapshot.filter`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) snapshot_xid: Option<u32>,
     /// The tables that had the names of earlier outboxes, and may have been restored from a dump.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) recreated: Vec<String>,
@@ -384,6 +388,7 @@ impl Gap {
             (first, second) => first.or(second),
         };
         self.has_only_new_tables &= later.has_only_new_tables;
+        self.snapshot_xid = None;
         self.holds_cleanup |= later.holds_cleanup;
         self.recreated.extend(later.recreated);
         self.recreated.sort();

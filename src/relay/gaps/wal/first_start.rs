@@ -10,7 +10,9 @@ use super::tracker::Tracker;
 use super::{Gaps, Stored};
 use crate::model::{Xid, list_names};
 use crate::relay::gaps::ledger::{Backfill, BackfillState, Gap, GapBoundary, KnownTables};
-use crate::source::postgres::{Observation, PublicationFingerprint, SlotSession, SourceError};
+use crate::source::postgres::{
+    Observation, PublicationFingerprint, SlotSession, SnapshotMode, SourceError,
+};
 
 /// The state of the database just before the holding slot was created.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,9 +35,70 @@ pub(in crate::relay) struct FirstStartNote {
     /// The outboxes that the first start has covered, once the configured slot is about to be created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::relay) tables: Option<KnownTables>,
+    /// See [`Self::unfinished_snapshot`]. Releases up to 0.1.5 neither store nor keep this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    snapshot: Option<SnapshotExtent>,
+}
+
+/// The existing rows that a first start sends, from the fewest to the most.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(in crate::relay) enum SnapshotExtent {
+    None,
+    /// Those that were written since the connector began to wait for their table without a position.
+    SinceWait,
+    All,
+}
+
+impl SnapshotExtent {
+    /// Returns the extent for a first start, given the oldest transaction of such a wait.
+    pub(in crate::relay) fn select(mode: SnapshotMode, awaited_since: Option<Xid>) -> Self {
+        match (mode, awaited_since) {
+            (SnapshotMode::Initial | SnapshotMode::WhenNeeded, _) => Self::All,
+            (SnapshotMode::NoData, Some(_)) => Self::SinceWait,
+            (SnapshotMode::NoData, None) => Self::None,
+        }
+    }
+}
+
+/// The reason for which a connector goes on without finishing its snapshot.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::relay) enum Abandonment {
+    SlotCreated,
+    ModeChanged,
+}
+
+impl Abandonment {
+    /// Returns a gap that has no start, so that every row without a record is missing.
+    pub(in crate::relay) fn to_gap(self) -> Gap {
+        let reason = match self {
+            Self::SlotCreated => "another client created the replication slot",
+            Self::ModeChanged => "snapshot.mode was changed to no_data",
+        };
+        Gap {
+            cause: format!("the snapshot was abandoned, because {reason}"),
+            has_only_new_tables: true,
+            ..Gap::default()
+        }
+    }
 }
 
 impl FirstStartNote {
+    /// Returns the extent of a snapshot that has begun, and is neither complete nor covered by a gap.
+    pub(in crate::relay) fn unfinished_snapshot(&self) -> SnapshotExtent {
+        // Earlier releases note an outbox when a snapshot begins, and the tables when it has ended.
+        let implied = if self.has_outbox && self.tables.is_none() {
+            SnapshotExtent::All
+        } else {
+            SnapshotExtent::None
+        };
+        self.snapshot.unwrap_or(implied)
+    }
+
+    pub(in crate::relay) fn set_unfinished_snapshot(&mut self, extent: SnapshotExtent) {
+        self.snapshot = Some(extent);
+    }
+
     /// Returns whether a later note says more than that time has passed.
     pub(in crate::relay) fn is_outdated_by(&self, later: &Self) -> bool {
         self.fingerprint != later.fingerprint || self.advanced_with != later.advanced_with
@@ -194,6 +257,45 @@ impl Gaps {
         Ok(())
     }
 
+    /// Opens a gap for the rows that the unfinished snapshot of this note would have sent, and for
+    /// all later ones.
+    pub(in crate::relay) async fn open_snapshot_gap(
+        &self,
+        database: &dyn SlotSession,
+        reason: Abandonment,
+        note: &FirstStartNote,
+    ) -> Result<(), SourceError> {
+        let now = database.observe(self.source(), &[]).await?;
+        let id = self.allocate_id(now.time);
+
+        let mut tracker = self.tracker_for_change();
+        let mut gap = Gap {
+            id,
+            snapshot_xid: surviving_mark(&note.since, &now).xid,
+            system: now.reads.system,
+            until_xid: now.next_xid.0,
+            until_time: Some(now.time),
+            routing: Some(tracker.settings.routing),
+            ..reason.to_gap()
+        };
+        gap.set_tables(
+            tracker
+                .tables
+                .iter()
+                .map(|(_, name)| name.to_string())
+                .collect(),
+        );
+        tracing::warn!(
+            "Gap {id} opened: {}. All rows of the outbox will be audited.",
+            gap.cause
+        );
+        tracker.ledger.put(gap);
+        drop(tracker);
+
+        self.publish();
+        Ok(())
+    }
+
     /// Opens a gap for a position that was lost after the time of this note, and returns its id.
     pub(in crate::relay) async fn open_first_start_gap(
         &self,
@@ -218,7 +320,7 @@ impl Gaps {
             ..Gap::default()
         };
         tracing::warn!(
-            "Gap {id} opened: {}. The first start begins again, and the outbox will be audited for that period.",
+            "Gap {id} opened: {}. The outbox will be audited for that period.",
             gap.describe()
         );
         tracker.ledger.put(gap);
@@ -245,5 +347,26 @@ impl Gaps {
             tracker.ledger.put(gap);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn snapshot_of_an_earlier_release_is_unfinished_until_its_tables_are_noted() {
+        for (json, expected) in [
+            (r#"{"has_outbox":false}"#, SnapshotExtent::None),
+            (r#"{"has_outbox":true}"#, SnapshotExtent::All),
+            (r#"{"has_outbox":true,"tables":{}}"#, SnapshotExtent::None),
+            (
+                r#"{"has_outbox":true,"snapshot":"none"}"#,
+                SnapshotExtent::None,
+            ),
+        ] {
+            let note: FirstStartNote = serde_json::from_str(json).unwrap();
+            assert_eq!(note.unfinished_snapshot(), expected, "{json}");
+        }
     }
 }

@@ -3,7 +3,7 @@
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::publication::{execute_publication_change, wrap_in_do_block};
-use crate::model::{RelationId, Xid};
+use crate::model::{Predicate, RelationId, Xid};
 use crate::source::postgres::age::age_sql;
 use crate::source::postgres::{
     APPLICATION_NAME, Database, DeliveredRows, RowCondition, SourceError, SourceOptions,
@@ -158,6 +158,11 @@ END",
 
 pub(super) fn oids(tables: &[RelationId]) -> Vec<u32> {
     tables.iter().map(|table| table.0).collect()
+}
+
+/// Returns the condition for rows that match a filter, or were written by `xid` or a later transaction.
+pub(crate) fn matching_or_written_since(filter: &Predicate, xid: Xid) -> RowCondition {
+    RowCondition::any_of([filter.to_string(), xid.written_since_condition()].into_iter())
 }
 
 /// Returns the condition for rows that were not written by this transaction.

@@ -19,8 +19,8 @@ use crate::relay::gaps::wal::{Gaps, WalStore};
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::source::postgres::{
-    Database, Observation, OrderFacts, OutboxFacts, RowCondition, StoredRow, not_written_by,
-    written_before,
+    Database, Observation, OrderFacts, OutboxFacts, RowCondition, StoredRow,
+    matching_or_written_since, not_written_by, written_before,
 };
 
 /// The time for which a command waits for an audit that the user has not asked for.
@@ -111,7 +111,7 @@ impl GapAudit {
         // Transaction ids mean nothing in another cluster.
         let mut gap = gap.clone();
         if gap.system != now.reads.system {
-            (gap.since.xid, gap.scope) = (None, None);
+            (gap.since.xid, gap.snapshot_xid, gap.scope) = (None, None, None);
         }
         let store = stream.map_or_else(
             || WalStore::for_command(config),
@@ -156,6 +156,7 @@ impl GapAudit {
         let doubt = doubt.or(blind_spot);
 
         restrict(&mut rows, range, &gap);
+        omit_filtered(&mut rows, &gap, config);
         if gap.has_backfill(BackfillState::Sent) {
             // The broker has acknowledged every row that still existed.
             rows.tables.clear();
@@ -406,6 +407,17 @@ async fn omit_restored(database: &Database, rows: &mut Replay, gap: &Gap) -> Res
         }
     }
     Ok(is_separated)
+}
+
+/// Leaves out the rows that an abandoned snapshot would not have sent either.
+fn omit_filtered(rows: &mut Replay, gap: &Gap, config: &PostgresSettings) {
+    let (Some(xid), Some(filter)) = (gap.snapshot_xid, &config.capture.snapshot_filter) else {
+        return;
+    };
+    for table in &mut rows.tables {
+        let condition = matching_or_written_since(filter, Xid(xid));
+        table.selection.conditions.push(condition);
+    }
 }
 
 /// Restricts the rows to the gap's tables and to a half-open range of transactions.

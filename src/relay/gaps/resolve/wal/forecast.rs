@@ -11,7 +11,7 @@ use crate::model::{Cause, GapPeriod, GapState, advice};
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{Gap, routing_hash};
 use crate::relay::gaps::resolve::outcome::GapOutcome;
-use crate::relay::gaps::wal::{Gaps, Stored};
+use crate::relay::gaps::wal::{Abandonment, Gaps, SnapshotExtent, Stored};
 use crate::relay::wal::Survey;
 use crate::relay::wal::findings::exclusions;
 use crate::source::postgres::{Database, StreamFacts};
@@ -50,6 +50,13 @@ impl GapForecast {
 
         let bypass = find_bypass(stream, stored, config, &detection);
         let mut expected = Vec::from_iter(bypass.map(ExpectedGap::ongoing));
+        if let Some(gap) = find_abandoned_snapshot(database, survey).await? {
+            expected.push(ExpectedGap::new(
+                &gap,
+                GapState::Unknown,
+                "its rows may be missing",
+            ));
+        }
         if survey
             .inherited_state()
             .is_some_and(|former| !former.gaps.open.is_empty() || !gaps.is_empty())
@@ -65,6 +72,26 @@ impl GapForecast {
 
         Ok(Self { expected })
     }
+}
+
+/// Returns the gap of an unfinished snapshot that the next start will not take again.
+async fn find_abandoned_snapshot(
+    database: &Database,
+    survey: &Survey,
+) -> Result<Option<Gap>, Failure> {
+    let Some(note) = &survey.stored.gaps.first_start else {
+        return Ok(None);
+    };
+    let source = &survey.config().source;
+
+    let (extent, reason) = if survey.situation.slots.configured.exists() {
+        (SnapshotExtent::None, Abandonment::SlotCreated)
+    } else {
+        let awaited_since = database.read_wait_marker(source).await?;
+        let extent = SnapshotExtent::select(source.snapshot, awaited_since);
+        (extent, Abandonment::ModeChanged)
+    };
+    Ok((note.unfinished_snapshot() > extent).then(|| reason.to_gap()))
 }
 
 /// Returns why events bypass the slot now, unless a gap says so. A start is refused meanwhile, and
