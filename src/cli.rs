@@ -150,6 +150,8 @@ enum Command {
     ///
     /// This command is read-only and is safe to use while outboxd or Debezium is running.
     ///
+    /// Until a first start is complete, the existing rows that it will send come first.
+    ///
     /// Without --json, only the first 4 KiB of a value are shown.
     ///
     /// With --follow, events are printed as they are committed, and no broker is contacted. A line on

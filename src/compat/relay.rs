@@ -108,7 +108,8 @@ pub async fn peek_changes(
 
 /// Checks the prerequisites for reading change tables.
 pub async fn check_change_tables(config: &SqlServerConfig) -> Vec<Finding> {
-    convert(changes::check_changes(&SqlServerSettings::from(config)).await)
+    let check = changes::check_changes(&SqlServerSettings::from(config)).await;
+    convert(check.findings)
 }
 
 /// Checks the prerequisites for deleting delivered rows.

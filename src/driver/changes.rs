@@ -44,7 +44,13 @@ impl SourceDriver for ChangeDriver<'_> {
     }
 
     async fn check(&self, _: &dyn Output) -> (Vec<Finding>, TopicSample) {
-        let mut findings = changes::check_changes(self.0).await;
+        let check = changes::check_changes(self.0).await;
+        let mut findings = check.findings;
+        if check.has_rows_due {
+            let keys = relay::findings::check_keys(&self.stored_events(), &findings).await;
+            findings.extend(keys);
+        }
+
         // The findings have the reason if the store cannot be read.
         if let Ok(gaps) = StoredGaps::Changes(self.0).list().await {
             findings.extend(gaps.findings(self.0.settings()));

@@ -129,6 +129,8 @@ impl SourceDriver for PolledDriver<'_> {
             .iter()
             .all(|finding| finding.severity < Severity::Wait);
         if can_start {
+            let keys = relay::findings::check_keys(&self.stored_events(), &findings).await;
+            findings.extend(keys);
             findings.extend(Box::pin(check_destinations(self.config, None)).await);
         }
         if let Some(log) = self.database.change_log() {

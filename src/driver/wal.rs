@@ -27,8 +27,8 @@ use crate::model::{SlotName, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::findings::TopicSample;
 use crate::relay::{
-    self, Failure, FollowQueue, Guarantee, PendingEvent, ProcessMode, RunContext, RunFailure, Stop,
-    StoredEvents, StoredGaps,
+    self, Failure, FollowQueue, Guarantee, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
+    StoredGaps,
 };
 
 pub(super) struct WalDriver<'c>(pub(super) &'c PostgresSettings);
@@ -79,8 +79,13 @@ impl SourceDriver for WalDriver<'_> {
     }
 
     async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure> {
-        let mut on_event = |event: PendingEvent| visit(&event.record, Some(&event.lsn));
-        relay::wal::peek(self.0, &mut on_event).await
+        relay::wal::peek_pending(self.0, &mut |record, lsn| {
+            visit(
+                record,
+                lsn.as_ref().map(|lsn| lsn as &dyn std::fmt::Display),
+            )
+        })
+        .await
     }
 
     fn runbook_variables(&self) -> Vec<(&'static str, String)> {

@@ -4,6 +4,7 @@
 //! with it, or with the source's relay loop.
 
 mod exactly_once;
+mod keys;
 mod large_objects;
 mod namesakes;
 mod registry;
@@ -13,6 +14,7 @@ mod sink;
 pub(crate) use exactly_once::{
     GuaranteeReport, Outlook, check_exactly_once, has_delivered_exactly_once,
 };
+pub(crate) use keys::check_keys;
 pub(crate) use large_objects::check_large_objects;
 pub(crate) use namesakes::check_namesakes;
 use registry::check_registries;

@@ -50,6 +50,10 @@ impl StoredEvents<'_> {
         matches!(self, Self::Wal(config) if config.source.tables.has_unrouted())
     }
 
+    pub(in crate::relay) fn is_unrouted(&self, table: &TableName) -> bool {
+        matches!(self, Self::Wal(config) if config.source.tables.is_unrouted(table))
+    }
+
     /// Returns the operations that can give a record for any of these tables.
     pub(in crate::relay) fn wanted_operations<'t>(
         &self,

@@ -1,18 +1,24 @@
 //! Reads the newest rows that meet a condition, with their messages, within limits on rows, bytes
 //! and time.
 //!
-//! The drivers compare such samples with the records of an application's own worker.
+//! The drivers compare such samples with the records of an application's own worker, and `check`
+//! looks for their keys.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::timeout;
 
+use crate::config::PostgresSettings;
+use crate::relay::changes::ChangeConfig;
 use crate::relay::error::{EventLocation, Failure};
-use crate::relay::event::{OwnedRecord, event_from_row};
+use crate::relay::event::{OwnedRecord, event_from_row, translation};
 use crate::relay::replay::{Replay, SelectedRows, Selection, StoredEvents};
+use crate::source::postgres::{Database, RowReader};
 use crate::source::table::survey::ColumnKind;
-use crate::source::table::{FetchSize, RowCondition, RowSelection, Table, TableReader};
+use crate::source::table::{
+    FetchSize, OutboxFacts, RowCondition, RowSelection, Table, TableReader,
+};
 use crate::translate::{EventTranslator, Position};
 use crate::{clock, convert};
 
@@ -99,6 +105,57 @@ impl RowSampler {
             time_column: rows.time_column,
         });
         Ok((sampler, tables.collect()))
+    }
+
+    /// Like [`Self::open`], without the search for a log's order of rows, which can read whole tables.
+    pub(crate) async fn open_unordered(
+        config: &StoredEvents<'_>,
+    ) -> Result<(Self, Vec<Table>), Failure> {
+        match *config {
+            StoredEvents::Wal(config) => Self::open_for_wal(config).await,
+            StoredEvents::Changes(config) => Self::open_for_changes(config).await,
+            StoredEvents::Polled(_) => {
+                let (sampler, tables) = Self::open(config).await?;
+                let tables = tables.into_iter().map(|sampled| sampled.table);
+                Ok((sampler, tables.collect()))
+            }
+        }
+    }
+
+    async fn open_for_wal(config: &PostgresSettings) -> Result<(Self, Vec<Table>), Failure> {
+        let database = Database::connect(&config.source).await?;
+        let outboxes = database.stream_facts(&config.source).await?.tables;
+        let outboxes = database.outboxes_with_data(&outboxes).await?;
+
+        let sampler = Self {
+            reader: Box::new(RowReader::begin_current(database).await?),
+            translator: translation::translator(config, "")?,
+        };
+        Ok((
+            sampler,
+            outboxes.into_iter().map(OutboxFacts::to_table).collect(),
+        ))
+    }
+
+    async fn open_for_changes(config: &dyn ChangeConfig) -> Result<(Self, Vec<Table>), Failure> {
+        let source = config.change_source();
+        let database = source.connect_to_tables().await?;
+        let tables = Vec::from_iter(database.list().await?.iter().map(OutboxFacts::to_table));
+        for table in &tables {
+            let columns = table.value_names().map(str::to_owned).collect();
+            database.prepare(table, columns, Vec::new()).await?;
+        }
+
+        let sampler = Self {
+            reader: database.into_reader().await?,
+            translator: translation::build_translator(config.settings(), source.origin(), "")?,
+        };
+        Ok((sampler, tables))
+    }
+
+    /// Builds Avro messages in their readable form, without asking for schema IDs.
+    pub(crate) fn ignore_registry(&mut self) {
+        self.translator.avro().is_offline = true;
     }
 
     /// Returns the source of one table's rows. `max_bytes` is the limit for each read.

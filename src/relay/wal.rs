@@ -34,6 +34,7 @@
 //!
 //! - `adopt` inspects a Debezium connector's slot and offset.
 //! - `conversion` judges whether a slot of another plug-in can become a pgoutput slot.
+//! - `due_start` finds what a first start has yet to deliver.
 //! - `peek` reads pending or new events without consuming them.
 //! - `skip` runs a connector until `skip_state` has skipped one event or transaction.
 //! - `partition_topics` finds the partitions whose rows cannot be read through their root.
@@ -46,6 +47,7 @@ mod conversion;
 mod coverage;
 mod cursor;
 mod disconnect;
+mod due_start;
 mod events;
 mod failover;
 pub(crate) mod findings;
@@ -83,11 +85,12 @@ mod wal_loop;
 pub(crate) use adopt::{Adoption, Handover, Rollback};
 pub(crate) use conversion::{Convertibility, decode_external_slot, external_slot_finding};
 pub(crate) use coverage::streamed_tables;
+pub(crate) use due_start::DueStart;
 pub(super) use lifecycle::WalRelay;
 pub(crate) use peek::PendingEvent;
 pub(crate) use peek::follow::follow;
-pub(crate) use peek::peek;
 pub(super) use peek::peek_copy;
+pub(crate) use peek::{peek, peek_pending};
 pub(crate) use plan::{Conversion, Move, Outcome, Refusal, ResumeRefusal, Trial};
 pub(crate) use recovery_slot::apply_move;
 pub(crate) use situation::Slot;

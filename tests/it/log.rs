@@ -8,6 +8,7 @@ mod confirmed_lsn;
 mod cutover;
 mod decoding;
 mod dumps;
+mod existing_rows;
 mod first_start;
 pub(crate) mod gap_matrix;
 mod gaps;

@@ -7,6 +7,7 @@ mod connections;
 mod cutover;
 mod damage;
 mod events;
+mod existing_rows;
 mod failover;
 mod gaps;
 mod golden;

@@ -39,7 +39,7 @@ pub(super) const USE_DEAD_LETTER: &str = "set outboxd.poison.policy=dead-letter 
 const CONFIRMED_ON_ACK: &str =
     "outboxd resumes from the slot, so it advances as soon as events are acknowledged";
 const NARROWS_SNAPSHOT: Status = Instead(
-    "is not applied: outboxd refuses to take a snapshot that it would change, and the rows of an outbox that is added later are sent regardless",
+    "outboxd does not apply this option, and refuses to take a snapshot that it would change",
     "remove this option, and select a snapshot's rows with outboxd.snapshot.filter, outboxd.snapshot.order.by and table.include.list",
 );
 const NO_CHANGE_FEED: Status = Instead(

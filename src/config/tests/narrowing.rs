@@ -12,7 +12,7 @@ const PENDING: &str = "SELECT * FROM public.outbox WHERE sent_at IS NULL ORDER B
 
 /// Returns the advice with which a snapshot of these outboxes is refused, if all of them have rows.
 fn refusal(settings: &[(&str, &str)], outboxes: &[&str]) -> Option<String> {
-    let config = ConfigFixture::with(settings).load().unwrap().config;
+    let config = ConfigFixture::minimal(settings).load().unwrap().config;
     let outboxes = Vec::from_iter(outboxes.iter().map(|name| TableName {
         schema: "public".to_owned(),
         name: (*name).to_owned(),

@@ -3,7 +3,7 @@
 use super::sources::{connector, explain_property};
 use super::*;
 use crate::config::options::{Effect, OptionRow, ROWS};
-use crate::model::{DebeziumVersion, Operations, SourceKind, TableKind};
+use crate::model::{DebeziumVersion, Operations, SnapshotNarrowing, SourceKind, TableKind};
 
 const VERSION: &str = DebeziumVersion::OPTION;
 const NO_ROUTER: [(&str, &str); 2] = [("transforms", ""), ("transforms.outbox.type", "")];
@@ -29,6 +29,13 @@ const SCHEMA_OPTIONS: [&str; 3] = [
     "column.propagate.source.type",
     "datatype.propagate.source.type",
     "include.schema.comments",
+];
+
+/// The beginnings of the options for which a start refuses a snapshot, with or without the router.
+const SNAPSHOT_OPTIONS: [&str; 3] = [
+    SnapshotNarrowing::TABLES,
+    SnapshotNarrowing::QUERIES,
+    SnapshotNarrowing::QUERY_MODE,
 ];
 
 fn envelope(changes: &[(&str, &str)]) -> ConfigFixture {
@@ -73,7 +80,11 @@ fn every_ignored_option_is_judged_without_the_router() {
             Section::Router => true,
             _ => !reason.contains("router"),
         };
-        !is_unrelated && row.status_without_router.is_none() && !SCHEMA_OPTIONS.contains(&row.key)
+        let is_refused_elsewhere = SCHEMA_OPTIONS.contains(&row.key)
+            || SNAPSHOT_OPTIONS
+                .iter()
+                .any(|start| row.key.starts_with(start));
+        !is_unrelated && row.status_without_router.is_none() && !is_refused_elsewhere
     };
 
     let unjudged = ROWS.iter().filter(is_unjudged).map(|row| row.key);

@@ -9,15 +9,16 @@ use crate::driver::Output;
 use crate::model::finding::Finding;
 use crate::model::{SourceTopics, TopicName};
 use crate::relay::cleanup::check_cleanup;
-use crate::relay::findings::TopicSample;
+use crate::relay::findings::{TopicSample, check_keys};
 use crate::relay::wal::findings::conversion::{unconverted_finding, unconverted_slot};
 use crate::relay::wal::findings::{cannot_tell, existing_rows_warning};
 use crate::relay::wal::{
-    Convertibility, Survey, check_existing_rows, check_standby_lag, decode_external_slot,
+    Convertibility, DueStart, Survey, check_existing_rows, check_standby_lag, decode_external_slot,
     external_slot_finding,
 };
 use crate::relay::{
-    ExpectedGap, Failure, GapForecast, GapList, WalStore, check_older_rows, inspect_server,
+    ExpectedGap, Failure, GapForecast, GapList, StoredEvents, WalStore, check_older_rows,
+    inspect_server,
 };
 use crate::source::postgres::findings::{diagnose_login, diagnose_replication_login};
 use crate::source::postgres::{
@@ -82,6 +83,11 @@ pub(super) async fn check_database(
     }
     if !is_slot_lost {
         findings.extend(check_preexisting_rows(&database, facts, config).await);
+    }
+    let start = DueStart::find(&database, &survey).await.ok().flatten();
+    if start.is_some_and(|start| start.snapshot.is_some()) && !facts.stream.tables.is_empty() {
+        let keys = check_keys(&StoredEvents::Wal(config), &findings).await;
+        findings.extend(keys);
     }
     let sample = TopicSample {
         route_values: sample_route_values(&database, facts, config).await,

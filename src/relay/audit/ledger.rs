@@ -241,6 +241,14 @@ impl Ledger {
         }
     }
 
+    /// Like [`Self::add_pending`], for a row that a snapshot has yet to send.
+    pub(super) fn add_pending_row(&mut self, digest: Digest) {
+        let mut rows = self.rows_with_digest(digest).iter_mut();
+        if let Some(row) = rows.find(|row| row.is_absent()) {
+            row.set(Flag::Pending, true);
+        }
+    }
+
     /// Like [`Self::add_pending`], for an unrouted table's insert that has no recognisable record.
     pub(super) fn add_pending_unsendable(&mut self, id: &[u8], checksum: Option<u32>) -> bool {
         let digest = Digest::of_unsendable_row(id);

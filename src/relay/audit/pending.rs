@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::ledger::Ledger;
 use super::proof::Digest;
-use super::rows::id_column;
+use super::rows::{for_all_rows, id_column};
 use super::verdict::Assumptions;
 use crate::clock;
 use crate::config::PostgresSettings;
@@ -22,10 +22,10 @@ use crate::relay::event::ids::{IdHash, IdSet};
 use crate::relay::gaps::wal::WalStore;
 use crate::relay::poll::PolledOutboxes;
 use crate::relay::replay::{Replay, StoredEvents};
-use crate::relay::wal::{PendingEvent, Survey, Trial, peek_copy};
+use crate::relay::wal::{DueStart, PendingEvent, Survey, Trial, peek_copy};
 use crate::source::poll::{Backlog, DeadSelection};
 use crate::source::postgres::{Database, SlotCopy};
-use crate::source::table::StoredRow;
+use crate::source::table::{RowCondition, StoredRow};
 use crate::translate::Operation;
 
 /// The time that an active slot is given to catch up, which makes a copy unnecessary.
@@ -42,9 +42,58 @@ pub(super) enum Bookmark<'c> {
     Passed,
     /// Any of the rows may be pending.
     Unknown,
-    /// A copy of the slot, and a WAL position that follows all the rows.
-    Slot(&'c PostgresSettings, Box<(Database, SlotCopy)>, Lsn),
+    Slot(Box<SlotBookmark>),
+    /// A snapshot has yet to send the rows that meet these conditions. The bookmark is for the others.
+    Snapshot(Vec<RowCondition>, Option<Box<SlotBookmark>>),
     Changes(Box<PositionSnapshot<'c>>),
+}
+
+/// A copy of a slot, and a WAL position that follows all the rows.
+pub(super) struct SlotBookmark {
+    config: PostgresSettings,
+    database: Database,
+    copy: SlotCopy,
+    end: Lsn,
+}
+
+impl SlotBookmark {
+    /// Returns `None` if the slot cannot be copied.
+    async fn take(config: PostgresSettings, database: Database, end: Lsn) -> Option<Box<Self>> {
+        match SlotCopy::create(&config.source, database.server()).await {
+            Ok(copy) => Some(Box::new(Self {
+                config,
+                database,
+                copy,
+                end,
+            })),
+            Err(error) => {
+                tracing::info!("Cannot list the pending events: {}.", ErrorChain(&error));
+                None
+            }
+        }
+    }
+
+    async fn mark_pending(self, rows: &Replay, ledger: &mut Ledger) -> Result<(), Failure> {
+        let mut decoder = rows.comparison().decoder();
+        let mut remaining = ledger.absent_count();
+        let mut on_event = |event: PendingEvent| {
+            remaining -= usize::from(add_pending(&event, &mut decoder, ledger));
+            match remaining {
+                0 => ControlFlow::Break(()),
+                _ => ControlFlow::Continue(()),
+            }
+        };
+
+        let read = peek_copy(
+            &self.config,
+            self.database,
+            self.copy,
+            self.end,
+            &mut on_event,
+        );
+        Box::pin(read).await?;
+        decoder.check()
+    }
 }
 
 impl<'c> Bookmark<'c> {
@@ -65,7 +114,7 @@ impl<'c> Bookmark<'c> {
         loop {
             let slot = database.slot_facts(&source.slot).await?;
             let Some(slot) = slot.filter(|slot| !slot.is_lost()) else {
-                return Box::pin(Self::without_slot(&database, config)).await;
+                return Box::pin(Self::without_slot(database, config, end)).await;
             };
             if slot.confirmed_flush_lsn >= Some(end) {
                 return Ok(Self::Passed);
@@ -75,21 +124,29 @@ impl<'c> Bookmark<'c> {
             }
             sleep(POLL_INTERVAL).await;
         }
-        match SlotCopy::create(source, database.server()).await {
-            Ok(copy) => Ok(Self::Slot(config, Box::new((database, copy)), end)),
-            Err(error) => {
-                tracing::info!("Cannot list the pending events: {}.", ErrorChain(&error));
-                Ok(Self::Unknown)
-            }
-        }
+        let slot = SlotBookmark::take(config.clone(), database, end).await;
+        Ok(slot.map_or(Self::Unknown, Self::Slot))
     }
 
-    async fn without_slot(database: &Database, config: &PostgresSettings) -> Result<Self, Failure> {
+    async fn without_slot(
+        database: Database,
+        config: &PostgresSettings,
+        end: Lsn,
+    ) -> Result<Self, Failure> {
         let slot = &config.source.slot;
         let facts = database.facts(&config.source).await?;
         let mut survey =
-            Survey::for_command(database, &WalStore::for_command(config), facts).await?;
-        survey.try_or_note(database, Trial::Predecessor).await;
+            Survey::for_command(&database, &WalStore::for_command(config), facts).await?;
+        survey.try_or_note(&database, Trial::Predecessor).await;
+
+        // The snapshot that replaces a lost slot can be cancelled without a trace until it has begun, so
+        // its rows must not yet close that slot's gap.
+        let record = survey.situation.record;
+        if (!record.has_position || record.has_unfinished_start)
+            && let Some(start) = DueStart::find(&database, &survey).await?
+        {
+            return Ok(Self::of_first_start(start, config, database, end).await);
+        }
 
         if survey.situation.may_have_waiting_events() {
             tracing::warn!(
@@ -98,11 +155,40 @@ impl<'c> Bookmark<'c> {
             );
             return Ok(Self::Unknown);
         }
+        Ok(Self::nothing_pending(config))
+    }
+
+    async fn of_first_start(
+        start: DueStart,
+        config: &PostgresSettings,
+        database: Database,
+        end: Lsn,
+    ) -> Self {
+        let conditions = start.snapshot.map(|snapshot| snapshot.conditions(config));
+        let has_all_rows = conditions.as_ref().is_some_and(Vec::is_empty);
+
+        let mut slot = None;
+        if let Some(holding) = start.holding.filter(|_| !has_all_rows) {
+            slot = SlotBookmark::take(holding, database, end).await;
+            if slot.is_none() {
+                return Self::Unknown;
+            }
+        }
+
+        match (conditions, slot) {
+            (Some(conditions), slot) => Self::Snapshot(conditions, slot),
+            (None, Some(slot)) => Self::Slot(slot),
+            (None, None) => Self::nothing_pending(config),
+        }
+    }
+
+    fn nothing_pending(config: &PostgresSettings) -> Self {
         tracing::warn!(
-            "Replication slot {slot} is missing or lost, so no events are pending. Follow `outboxd check` before you \
-             send missing events; otherwise the events written in the meantime will be missing too."
+            "Replication slot {} is missing or lost, so no events are pending. Follow `outboxd check` before you \
+             send missing events; otherwise the events written in the meantime will be missing too.",
+            config.source.slot
         );
-        Ok(Self::Passed)
+        Self::Passed
     }
 
     async fn of_change_log(config: &'c dyn ChangeConfig) -> Result<Self, Failure> {
@@ -127,9 +213,13 @@ impl<'c> Bookmark<'c> {
         match self {
             _ if ledger.absent_count() == 0 => Ok(()),
             Self::Passed | Self::Unknown => Ok(()),
-            Self::Slot(config, slot, end) => {
-                let decoder = rows.comparison().decoder();
-                Box::pin(read_slot(config, *slot, end, decoder, ledger)).await
+            Self::Slot(slot) => slot.mark_pending(rows, ledger).await,
+            Self::Snapshot(conditions, slot) => {
+                Box::pin(read_snapshot(&conditions, rows, ledger)).await?;
+                match slot.filter(|_| ledger.absent_count() > 0) {
+                    Some(slot) => slot.mark_pending(rows, ledger).await,
+                    None => Ok(()),
+                }
             }
             Self::Changes(snapshot) => {
                 Box::pin(read_changes(
@@ -144,23 +234,22 @@ impl<'c> Bookmark<'c> {
     }
 }
 
-async fn read_slot(
-    config: &PostgresSettings,
-    (database, copy): (Database, SlotCopy),
-    end: Lsn,
-    mut decoder: RecordDecoder,
+/// Marks the selected rows that also meet a snapshot's conditions.
+async fn read_snapshot(
+    conditions: &[RowCondition],
+    rows: &mut Replay,
     ledger: &mut Ledger,
 ) -> Result<(), Failure> {
-    let mut remaining = ledger.absent_count();
-    let mut on_event = |event: PendingEvent| {
-        remaining -= usize::from(add_pending(&event, &mut decoder, ledger));
-        match remaining {
-            0 => ControlFlow::Break(()),
-            _ => ControlFlow::Continue(()),
-        }
-    };
-    Box::pin(peek_copy(config, database, copy, end, &mut on_event)).await?;
-    decoder.check()
+    for table in &mut rows.tables {
+        table.selection.conditions.extend_from_slice(conditions);
+    }
+    let result = for_all_rows(rows, |row| ledger.add_pending_row(row.digest)).await;
+
+    for table in &mut rows.tables {
+        let own = &mut table.selection.conditions;
+        own.truncate(own.len() - conditions.len());
+    }
+    result
 }
 
 /// Credits a pending event to a row, and returns whether there was one.

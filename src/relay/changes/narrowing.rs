@@ -21,6 +21,10 @@ pub(super) async fn check_narrowing(
     let listed = database.list().await?;
     let mut tables = Vec::from_iter(listed.iter().map(|outbox| outbox.to_table()));
     tables.retain(|table| names.contains(&table.name()) && narrowing.changes(table.name()));
+    for table in &tables {
+        let columns = table.value_names().map(str::to_owned).collect();
+        database.prepare(table, columns, Vec::new()).await?;
+    }
 
     let reader = database.into_reader().await?;
     let mut with_rows = Vec::new();

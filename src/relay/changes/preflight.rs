@@ -187,9 +187,17 @@ pub(super) fn ensure_readable(findings: &[Finding]) -> Result<(), Failure> {
     PreflightError::from_findings(findings).map_or(Ok(()), |error| Err(error.into()))
 }
 
+/// What `outboxd check` has found out about a change log.
+pub(crate) struct ChangeCheck {
+    pub(crate) findings: Vec<Finding>,
+    /// Whether the next start takes a snapshot of any outbox.
+    pub(crate) has_rows_due: bool,
+}
+
 /// Inspects the change log for `outboxd check`, without changing anything.
-pub(crate) async fn check_changes(config: &dyn ChangeConfig) -> Vec<Finding> {
+pub(crate) async fn check_changes(config: &dyn ChangeConfig) -> ChangeCheck {
     let (settings, source) = (config.settings(), config.change_source());
+    let mut has_rows_due = false;
     let check = async {
         let mut session = source.connect().await?;
         let mut results = advise("the user's privileges", session.check_privileges().await)?;
@@ -208,6 +216,7 @@ pub(crate) async fn check_changes(config: &dyn ChangeConfig) -> Vec<Finding> {
             Err(error) => return Err(error),
         };
         preflight.check_start(&*source).await?;
+        has_rows_due = preflight.is_snapshot_due() && !preflight.tables.is_empty();
         results.extend(preflight.findings);
         results.extend(session.warnings());
         results.extend(store_findings);
@@ -220,9 +229,12 @@ pub(crate) async fn check_changes(config: &dyn ChangeConfig) -> Vec<Finding> {
         }
         Ok::<_, Failure>(results)
     };
-    Box::pin(check)
-        .await
-        .unwrap_or_else(|error| vec![diagnose(&error, &*source)])
+
+    let findings = Box::pin(check).await;
+    ChangeCheck {
+        findings: findings.unwrap_or_else(|error| vec![diagnose(&error, &*source)]),
+        has_rows_due,
+    }
 }
 
 /// Returns a finding that explains why the log cannot be inspected, with a fix.

@@ -213,8 +213,15 @@ async fn standby_takes_over_at_the_other_instances_position() {
 #[tokio::test]
 async fn removed_changes_fail_the_check_and_stop_delivery() {
     let connector = TestConnector::new(&[&["a"], &["b"]]);
-    let severities =
-        async || Vec::from_iter(check_changes(&connector).await.iter().map(|it| it.severity));
+    let severities = async || {
+        Vec::from_iter(
+            check_changes(&connector)
+                .await
+                .findings
+                .iter()
+                .map(|it| it.severity),
+        )
+    };
     assert_eq!(severities().await, [Severity::Ok]);
     connector.change(|log| (log.stored, log.removed) = (Some(0), 1));
     assert_eq!(severities().await, [Severity::Error]);

@@ -1,6 +1,7 @@
-//! Reads the pending events of a slot without consuming them.
+//! Reads a connector's pending events without consuming them.
 
 mod changes;
+mod existing_rows;
 pub(super) mod follow;
 #[cfg(test)]
 mod tests;
@@ -11,14 +12,19 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use self::changes::StreamDecoder;
+use self::existing_rows::{PeekVisitor, peek_rows};
+use super::due_start::DueStart;
 use super::relations::SessionCatalog;
+use super::survey::Survey;
 use crate::config::PostgresSettings;
 use crate::model::{ConfirmedLsn, Lsn};
-use crate::relay::error::Failure;
+use crate::relay::error::{Failure, PreflightError};
 use crate::relay::event::OwnedRecord;
+use crate::relay::gaps::wal::WalStore;
 use crate::source::postgres::walmsg::{self, WalMessage};
 use crate::source::postgres::{
     Database, Inbound, ReplicationStream, SlotCopy, SourceError, SourceOptions, StreamEvent,
+    StreamFacts,
 };
 use crate::translate::Operation;
 
@@ -45,6 +51,64 @@ pub(crate) struct PendingEvent {
     pub(crate) record: Result<OwnedRecord, String>,
 }
 
+/// Like [`peek`], but until a first start is complete, visits the events that it will deliver.
+pub(crate) async fn peek_pending(
+    config: &PostgresSettings,
+    visit: &mut PeekVisitor<'_>,
+) -> Result<(), Failure> {
+    let Some((start, stream)) = Box::pin(find_due_start(config)).await? else {
+        return peek(config, &mut |event| visit(&event.record, Some(event.lsn))).await;
+    };
+
+    let mut has_rows = false;
+    if let Some(snapshot) = start.snapshot {
+        let mut visit_row = |record: &Result<OwnedRecord, String>, lsn| {
+            has_rows = true;
+            visit(record, lsn)
+        };
+        let rows = Box::pin(peek_rows(config, stream, snapshot, &mut visit_row));
+        if rows.await?.is_break() {
+            return Ok(());
+        }
+    }
+
+    match &start.holding {
+        Some(holding) => peek(holding, &mut |event| visit(&event.record, Some(event.lsn))).await,
+        None if has_rows => Ok(()),
+        None => Err(missing_slot_error(&config.source)),
+    }
+}
+
+/// # Errors
+/// Fails if the snapshot will be refused, so that its rows would be misleading.
+async fn find_due_start(
+    config: &PostgresSettings,
+) -> Result<Option<(DueStart, StreamFacts)>, Failure> {
+    let source = &config.source;
+    let database = Database::connect(source).await?;
+    if database.slot_facts(&source.slot).await?.is_some() {
+        return Ok(None);
+    }
+
+    let facts = database.facts(source).await?;
+    let mut survey = Survey::for_command(&database, &WalStore::for_command(config), facts).await?;
+    survey.rehearse(&database).await;
+    if let Some(refusal) = PreflightError::from_findings(&survey.trial_findings()) {
+        return Err(refusal.into());
+    }
+
+    let start = DueStart::find(&database, &survey).await?;
+    Ok(start.map(|start| (start, survey.facts.stream)))
+}
+
+fn missing_slot_error(source: &SourceOptions) -> Failure {
+    let message = format!(
+        "replication slot {} does not exist, so no events are being retained yet",
+        source.slot
+    );
+    SourceError::Unusable(message).into()
+}
+
 /// Invokes the callback for each pending event of the slot, in order, until it returns `Break`.
 ///
 /// Reads a temporary copy of the slot, so neither the slot nor its reader is affected.
@@ -59,11 +123,7 @@ pub(crate) async fn peek(
     let database = Database::connect(source).await?;
     let slot = database.slot_facts(&source.slot).await?;
     let Some(end) = slot.and_then(|slot| slot.server_lsn) else {
-        let message = format!(
-            "replication slot {} does not exist, so no events are being retained yet",
-            source.slot
-        );
-        return Err(SourceError::Unusable(message).into());
+        return Err(missing_slot_error(source));
     };
     let copy = SlotCopy::create(source, database.server()).await?;
     Box::pin(peek_copy(config, database, copy, end, on_event)).await

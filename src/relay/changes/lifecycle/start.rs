@@ -127,6 +127,7 @@ impl<'c> ChangeRelay<'c> {
             outboxes: &outboxes,
             selection: selection_hash(self.context.config, self.source.origin().tables),
             earlier_rows: self.source.earlier_rows(),
+            narrowing: &self.context.config.snapshot_narrowing,
             // An outbox that is left out before its snapshot is complete has unsent rows of any age.
             time: start.time().filter(|_| start.after_snapshot().is_none()),
         };

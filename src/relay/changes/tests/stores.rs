@@ -275,7 +275,7 @@ async fn gaps_and_their_closures_move_to_the_other_store() {
 async fn sink_without_offsets_topic_needs_a_table() {
     let connector = TestConnector::new(&[&["a"]]);
     connector.change(|log| log.uses_topic = true);
-    let findings = check_changes(&connector).await;
+    let findings = check_changes(&connector).await.findings;
     assert!(matches!(&findings[..], [it] if it.to_string().contains("outboxd.position.table")));
     let result = connector.run(TestRun::new(), pending()).await;
     assert!(matches!(
@@ -287,7 +287,7 @@ async fn sink_without_offsets_topic_needs_a_table() {
 #[tokio::test]
 async fn check_reports_an_unread_offsets_file_and_a_namesake() {
     let worst = async |connector: &TestConnector| {
-        let findings = check_changes(connector).await;
+        let findings = check_changes(connector).await.findings;
         findings.iter().map(|it| it.severity).max().unwrap()
     };
     let (mut connector, topic) = with_topic(None);

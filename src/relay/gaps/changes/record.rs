@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::clock;
-use crate::model::{RelationId, TableName, Timestamp};
+use crate::model::{RelationId, SnapshotNarrowing, TableName, Timestamp};
 use crate::relay::gaps::ledger::{
     Backfill, BackfillState, Dismissal, Gap, GapBoundary, GapKind, GapLedger, KnownTables, MAX_GAPS,
 };
@@ -38,6 +38,7 @@ pub(in crate::relay) struct ListedOutboxes<'l> {
     /// The [`selection_hash`](crate::relay::gaps::ledger::selection_hash) of the settings.
     pub(in crate::relay) selection: u32,
     pub(in crate::relay) earlier_rows: EarlierRows,
+    pub(in crate::relay) narrowing: &'l SnapshotNarrowing,
     /// The [time](crate::source::changes::LogOrder::time) of the position, unless a snapshot is due there.
     pub(in crate::relay) time: Option<Timestamp>,
 }
@@ -181,8 +182,14 @@ impl LedgerRecord {
             uncovered.new.retain(|name| self.outboxes.was_awaited(name));
         }
 
+        // Debezium's options may ask for fewer rows than a backfill sends, so an operator decides.
+        let is_narrowed = uncovered
+            .new
+            .iter()
+            .any(|name| listing.narrowing.changes(name));
+
         for mut gap in uncovered.into_gaps(self.outboxes.unlisted_since()) {
-            if gap.has_only_new_tables && treatment == EarlierRows::Sent {
+            if gap.has_only_new_tables && treatment == EarlierRows::Sent && !is_narrowed {
                 gap.backfill = Some(Backfill {
                     xid: 0,
                     state: BackfillState::Pending,
@@ -287,6 +294,40 @@ impl LedgerRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::PatternList;
+
+    #[test]
+    fn added_outbox_that_debeziums_snapshot_would_omit_gets_a_gap_instead_of_a_backfill() {
+        let table = TableName {
+            schema: "shop".to_owned(),
+            name: "outbox".to_owned(),
+        };
+        let outboxes = [(RelationId(1), table)];
+
+        for (list, expected) in [
+            ("shop.outbox", GapKind::Backfill(BackfillState::Pending)),
+            ("shop.other", GapKind::Bypass),
+        ] {
+            let narrowing = SnapshotNarrowing {
+                tables: PatternList::new(list).ok(),
+                ..SnapshotNarrowing::default()
+            };
+            let listing = |outboxes, selection| ListedOutboxes {
+                outboxes,
+                selection,
+                earlier_rows: EarlierRows::Sent,
+                narrowing: &narrowing,
+                time: None,
+            };
+
+            let mut record = LedgerRecord::default();
+            record.on_first_start(&listing(&[], 1));
+            record.on_start(&listing(&outboxes, 2));
+
+            let kinds = Vec::from_iter(record.gaps.open.iter().map(Gap::kind));
+            assert_eq!(kinds, [expected]);
+        }
+    }
 
     #[test]
     fn recreated_hidden_table_opens_a_gap_beyond_the_remembered_names() {

@@ -24,7 +24,10 @@ pub(crate) fn check_holding_slot(
         Some(slot) if holding.is_covered_by(slot) => None,
         Some(_) => {
             let origin = "an unfinished first start has left behind";
-            Some(left_behind_finding(holding, &name, origin, config))
+            let mut finding = left_behind_finding(holding, &name, origin, config);
+            // Without a store, no gap covers them.
+            finding.what += " `outboxd audit FILE --all` lists any rows that an unfinished snapshot has not sent.";
+            Some(finding)
         }
     }
 }

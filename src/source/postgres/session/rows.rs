@@ -2,6 +2,7 @@
 
 pub(super) mod composite;
 mod newest;
+mod range;
 pub(in crate::source::postgres) mod series;
 
 use std::sync::atomic::{AtomicBool, Ordering};

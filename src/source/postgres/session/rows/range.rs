@@ -1,0 +1,21 @@
+//! Reads the first rows of an ordered selection, for which the server needs no temporary space.
+
+use super::RowReader;
+use crate::source::postgres::SourceError;
+use crate::source::postgres::session::row_order::order_by_clause;
+use crate::source::table::{RowSelection, Table};
+
+impl RowReader {
+    /// Like [`Self::open_scan`], for at most `limit` rows after the first `skipped` ones.
+    pub(crate) async fn open_range(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+        skipped: usize,
+        limit: usize,
+    ) -> Result<(), SourceError> {
+        let order = order_by_clause(&selection.order_by);
+        let clauses = format!("{order} LIMIT {limit} OFFSET {skipped}");
+        self.declare_cursor(table, selection, &clauses).await
+    }
+}
