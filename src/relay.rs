@@ -28,6 +28,7 @@ mod planned;
 mod poll;
 pub(crate) mod recovery_command;
 mod replay;
+pub(crate) mod row_skip;
 pub(crate) mod run;
 mod run_id;
 pub(crate) mod sampler;
@@ -35,7 +36,6 @@ mod skip_records;
 mod state;
 mod stop;
 mod supervisor;
-pub(crate) mod unsent_rows;
 pub(crate) mod wal;
 
 pub use crate::compat::error::{RelayError, RunError};

@@ -16,7 +16,6 @@ use crate::config::Connector;
 use crate::driver::{self, CommandError, Output as _, Remark};
 use crate::model::finding::Severity;
 use crate::model::{Cause, Fix};
-use crate::relay::unsent_rows::count_snapshot_rows;
 use crate::spelling::spell;
 use progress::Progress;
 
@@ -70,12 +69,10 @@ impl StatusArgs {
             summary.details.remarks.push(remark);
         }
 
-        match verdict.activity.as_ref().and_then(|it| it.snapshot) {
-            Some(snapshot) => summary.add_unsent_rows(snapshot.pending()),
-            None if summary.backlog.is_snapshot_due => {
-                summary.add_unsent_rows(count_snapshot_rows(&driver.stored_events()).await);
-            }
-            None => {}
+        let snapshot = verdict.activity.as_ref().and_then(|it| it.snapshot);
+        let unsent_rows = snapshot.map(|progress| progress.pending().into());
+        if let Some(rows) = unsent_rows.or(summary.backlog.unsent_rows) {
+            summary.add_unsent_rows(rows);
         }
 
         verdict.update_lateness(summary.backlog.oldest);

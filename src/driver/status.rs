@@ -36,8 +36,24 @@ pub(crate) struct SourceBacklog {
     pub(crate) has_reader: Option<bool>,
     /// Whether that instance is sending its snapshot.
     pub(crate) is_in_snapshot: bool,
-    /// Whether a snapshot has begun and is unfinished, whether or not it is running.
-    pub(crate) is_snapshot_due: bool,
+    /// The rows of an unfinished snapshot. All are sent again, unless an instance says how far it has come.
+    pub(crate) unsent_rows: Option<UnsentRows>,
+}
+
+/// The number of rows that a snapshot has yet to send.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct UnsentRows {
+    pub(crate) count: u64,
+    pub(crate) is_lower_bound: bool,
+}
+
+impl From<Option<u64>> for UnsentRows {
+    fn from(count: Option<u64>) -> Self {
+        Self {
+            count: count.unwrap_or_default(),
+            is_lower_bound: count.is_none(),
+        }
+    }
 }
 
 /// The result of `--for-upgrade`.
@@ -66,15 +82,15 @@ impl Summary {
         })
     }
 
-    /// Adds the rows that a snapshot has yet to send, or an unknown number, to the log's pending events.
-    pub(crate) fn add_unsent_rows(&mut self, rows: Option<u64>) {
+    /// Adds the rows that a snapshot has yet to send to the log's pending events.
+    pub(crate) fn add_unsent_rows(&mut self, rows: UnsentRows) {
         let Some(json) = self.json.as_object_mut() else {
             return;
         };
         let in_log = json.get("pending_events").and_then(Value::as_u64);
         let is_exact = json.get("pending_events_more") == Some(&Value::Bool(false));
-        let has_more = rows.is_none() || in_log.is_none() || !is_exact;
-        let events = in_log.unwrap_or_default() + rows.unwrap_or_default();
+        let has_more = rows.is_lower_bound || in_log.is_none() || !is_exact;
+        let events = in_log.unwrap_or_default() + rows.count;
 
         json.insert("pending_events".to_owned(), events.into());
         json.insert("pending_events_more".to_owned(), has_more.into());
@@ -83,11 +99,11 @@ impl Summary {
         }
 
         let bound = if has_more { " or more" } else { "" };
-        let rows = rows.map_or("the existing rows".to_owned(), |rows| {
-            quantity(rows, "existing row", "existing rows")
-        });
         let events = quantity(events, "event", "events");
-        let field = Field::new("pending", format!("{events}{bound}, including {rows}"));
+        let field = Field::new(
+            "pending",
+            format!("{events}{bound}, including the unsent existing rows"),
+        );
         match self
             .details
             .fields

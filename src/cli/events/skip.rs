@@ -19,7 +19,7 @@ use crate::config::Connector;
 use crate::driver::{self, SkipTarget};
 use crate::model::Blocker;
 use crate::ops::{SKIP_TIMEOUT, SkipRefusal};
-use crate::relay::unsent_rows::RowSkip;
+use crate::relay::row_skip::RowSkip;
 
 /// The event or transaction to skip.
 #[derive(Debug, Args)]

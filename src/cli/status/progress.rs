@@ -168,7 +168,7 @@ mod tests {
                 oldest,
                 has_reader,
                 is_in_snapshot: false,
-                is_snapshot_due: false,
+                unsent_rows: None,
             };
             let progress = Progress::new(source, None);
             assert_eq!(progress.describe_unread_events().is_some(), is_reported);

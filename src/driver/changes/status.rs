@@ -96,7 +96,8 @@ fn to_summary(state: &ChangeStatus, log: LogDetails) -> Result<Summary, CommandE
         oldest: state.oldest,
         has_reader: state.is_claimed,
         is_in_snapshot: state.is_claimed == Some(true) && state.is_snapshot_due,
-        is_snapshot_due: state.is_snapshot_due && state.position.is_some(),
+        unsent_rows: (state.is_snapshot_due && state.position.is_some())
+            .then(|| state.snapshot_rows.into()),
     };
     Summary::new(
         &status,
@@ -119,6 +120,7 @@ mod tests {
             pending: None,
             oldest: OldestEvent::Unknown,
             is_snapshot_due: false,
+            snapshot_rows: None,
             is_claimed: Some(false),
             problems: vec![Finding::error(
                 "Changes were removed.",

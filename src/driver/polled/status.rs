@@ -340,7 +340,7 @@ impl PolledStatus {
                 .filter_map(TableStatus::has_publisher)
                 .max(),
             is_in_snapshot: false,
-            is_snapshot_due: false,
+            unsent_rows: None,
         }
     }
 

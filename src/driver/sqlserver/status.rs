@@ -56,7 +56,7 @@ pub(super) async fn summarize(config: &SqlServerSettings) -> Result<Summary, Com
         oldest: status.oldest,
         has_reader: status.active,
         is_in_snapshot: false,
-        is_snapshot_due: false,
+        unsent_rows: None,
     };
     Summary::new(&status, status.to_details(), verdict, backlog, None)
 }

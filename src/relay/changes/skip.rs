@@ -242,19 +242,6 @@ pub(in crate::relay) async fn store_row_skip(
     status: &ConnectorStatus,
     row: Skipped,
 ) -> Result<(), RunFailure> {
-    let refuse = |message: &str| RunFailure::Preflight(Failure::Unusable(message.to_owned()));
-    let is_claimed = async {
-        let session = config.change_source().connect().await?;
-        session.is_claimed().await
-    };
-    // An instance keeps its claim while it waits for such a row.
-    if is_claimed.await.unwrap_or(false) {
-        return Err(refuse(
-            "nothing was skipped, because an instance is sending the existing rows; repeat the command with its \
-             address in --http, or stop it first",
-        ));
-    }
-
     let skip = ChangeSkip {
         row: Some(row),
         ..ChangeSkip::default()
@@ -262,7 +249,7 @@ pub(in crate::relay) async fn store_row_skip(
     match Box::pin(skip.run(config, stop, status)).await {
         Ok(_) => Ok(()),
         Err(ChangeSkipError::Run(error)) => Err(error),
-        Err(error) => Err(refuse(&error.to_string())),
+        Err(error) => Err(RunFailure::Preflight(Failure::Unusable(error.to_string()))),
     }
 }
 

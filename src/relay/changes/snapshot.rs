@@ -57,7 +57,7 @@ impl SnapshotTables {
     }
 
     /// Returns the number of rows, unless the server refuses to count them.
-    async fn count(&self) -> Result<Option<u64>, Failure> {
+    pub(super) async fn count(&self) -> Result<Option<u64>, Failure> {
         let mut total = 0;
         for (table, selection) in &self.outboxes {
             let count = self.rows.count(table, selection).await;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::ChangeConfig;
 use super::planner::ChangePlanner;
 use super::preflight::ChangePreflight;
+use super::snapshot::SnapshotTables;
 use crate::clock;
 use crate::model::OldestEvent;
 use crate::model::finding::{Finding, Severity};
@@ -24,6 +25,8 @@ pub(crate) struct ChangeStatus {
     pub(crate) oldest: OldestEvent,
     /// Whether the rows in the tables are still to be sent. `pending` does not count them.
     pub(crate) is_snapshot_due: bool,
+    /// Their number, if the snapshot has begun, no instance is sending it, and they are counted in time.
+    pub(crate) snapshot_rows: Option<u64>,
     /// Whether an instance is the connector's reader, if the server tells.
     pub(crate) is_claimed: Option<bool>,
     /// The findings that affect delivery.
@@ -34,7 +37,20 @@ impl ChangeStatus {
     /// Queries the database without changing anything.
     pub(crate) async fn read(config: &dyn ChangeConfig) -> Result<Self, Failure> {
         let (mut session, preflight) = ChangePreflight::connect(config).await?;
-        Self::of_session(&mut *session, preflight).await
+        let mut status = Self::of_session(&mut *session, preflight).await?;
+
+        if status.is_snapshot_due && status.position.is_some() && status.is_claimed != Some(true) {
+            let source = config.change_source();
+            let mut planner = ChangePlanner::new(config.settings(), &*source, "")?;
+            let count = async {
+                SnapshotTables::open(&*source, None, None, &mut planner)
+                    .await?
+                    .count()
+                    .await
+            };
+            status.snapshot_rows = Box::pin(count).await.ok().flatten();
+        }
+        Ok(status)
     }
 
     /// Completes the result of a session's checks, without changing anything.
@@ -79,6 +95,7 @@ impl ChangeStatus {
             pending: pending.events,
             oldest,
             is_snapshot_due,
+            snapshot_rows: None,
             is_claimed,
             problems,
         })

@@ -26,7 +26,7 @@ pub(crate) const MAX_GAPS: usize = 8;
 /// The number of gaps closed by an operator whose reasons are kept.
 const MAX_DISMISSALS: usize = 5;
 /// The number of skips that are kept. Only the recent ones can be in a new gap.
-const MAX_SKIPS: usize = 16;
+pub(crate) const MAX_SKIPS: usize = 16;
 const MAX_REASON_CHARS: usize = 100;
 
 /// A connector's gaps, in the form in which they are stored.

@@ -54,7 +54,7 @@ impl DueStart {
 
 impl DueSnapshot {
     /// Returns the conditions that leave out some of the published rows.
-    pub(in crate::relay) fn conditions(self, config: &PostgresSettings) -> Vec<RowCondition> {
+    pub(crate) fn conditions(self, config: &PostgresSettings) -> Vec<RowCondition> {
         let filter = config
             .capture
             .snapshot_filter
