@@ -84,7 +84,9 @@ async fn rollback_finishes_a_snapshot_with_a_skip(source: Box<dyn Source>) {
 
     deployment.relay.spawn();
     let message = assert_blocked_by(&mut deployment, oversized).await;
+    deployment.stop().await;
     deployment.run_printed_fix(&message).await;
+    deployment.relay.spawn();
     deployment.give_up(&[oversized]);
 
     interrupt(&mut deployment).await;
