@@ -177,6 +177,7 @@ impl Audit {
         let rows = Replay::open(config, selection).await?;
         let assumptions = Assumptions {
             skipped: history.skipped,
+            backfilled: history.backfilled,
             are_skips_unknown: history.is_unreadable,
             may_omit_twins: selection.may_omit_twins(),
             ..Assumptions::default()

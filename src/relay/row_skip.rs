@@ -5,7 +5,7 @@
 use super::changes::{ChangeConfig, ChangePreflight, LedgerAccess, store_row_skip};
 use super::error::{Failure, RunFailure};
 use super::event::scan::RowScan;
-use super::gaps::ledger::{BackfillState, Gap, GapLedger, MAX_SKIPS, Skipped};
+use super::gaps::ledger::{GapLedger, MAX_SKIPS, Skipped};
 use super::gaps::wal::{SnapshotExtent, WalStore};
 use super::replay::{Replay, Selection, StoredEvents};
 use super::stop::Stop;
@@ -58,13 +58,9 @@ impl DueRows {
         })
     }
 
-    fn backfills(&self) -> impl Iterator<Item = &Gap> {
-        let gaps = self.gaps.open.iter();
-        gaps.filter(|gap| gap.has_backfill(BackfillState::Pending))
-    }
-
     fn covers(&self, table: &TableName) -> bool {
-        self.is_snapshot_due || self.backfills().any(|gap| gap.covers(table))
+        let name = table.to_string();
+        self.is_snapshot_due || self.gaps.backfilled_tables().any(|it| *it == name)
     }
 
     /// Returns whether another skip would replace one that these tables' rows may still need.
@@ -110,7 +106,7 @@ impl RowSkip<'_> {
             StoredEvents::Changes(config) => DueRows::of_change_log(config).await?,
             StoredEvents::Polled(_) => DueRows::default(),
         };
-        if !due.is_snapshot_due && due.backfills().next().is_none() {
+        if !due.is_snapshot_due && due.gaps.backfilled_tables().next().is_none() {
             return Ok(None);
         }
 
@@ -121,6 +117,12 @@ impl RowSkip<'_> {
         let mut rows = Replay::open(events, &selection).await?;
         rows.tables.retain(|it| due.covers(it.table.name()));
         let Some(skipped) = self.read_row(&mut rows).await? else {
+            // Without its slot, the WAL has no event to skip instead.
+            if due.is_snapshot_due && matches!(events, StoredEvents::Wal(_)) {
+                return Err(refusal(
+                    "no existing row has this id; take the id, and any --table with its schema, from the error message",
+                ));
+            }
             return Ok(None);
         };
 

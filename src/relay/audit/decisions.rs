@@ -20,6 +20,8 @@ use crate::translate::EventTranslator;
 #[derive(Default)]
 pub(crate) struct LogHistory {
     pub(in crate::relay) skipped: Vec<Skipped>,
+    /// The new outboxes whose rows have yet to be sent.
+    pub(in crate::relay) backfilled: Vec<String>,
     /// Whether no gap is on record, although one would be.
     pub(in crate::relay) is_unbroken: bool,
     pub(crate) has_gap: bool,

@@ -142,6 +142,7 @@ impl EventSearch {
             tolerates_unreadable: config.sink.records().is_err(),
             tolerates_outage: true,
             skipped: self.history.skipped.clone(),
+            backfilled: self.history.backfilled.clone(),
             are_skips_unknown: self.history.is_unreadable,
             ..Assumptions::default()
         };

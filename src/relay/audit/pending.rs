@@ -210,6 +210,16 @@ impl<'c> Bookmark<'c> {
         ledger: &mut Ledger,
         assumptions: &Assumptions,
     ) -> Result<(), Failure> {
+        let backfilled = &assumptions.backfilled;
+        if !backfilled.is_empty() && ledger.absent_count() > 0 {
+            let mark = for_all_rows(rows, |row| {
+                if backfilled.contains(&row.table.table.name().to_string()) {
+                    ledger.add_pending_row(row.digest);
+                }
+            });
+            Box::pin(mark).await?;
+        }
+
         match self {
             _ if ledger.absent_count() == 0 => Ok(()),
             Self::Passed | Self::Unknown => Ok(()),

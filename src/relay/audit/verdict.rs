@@ -125,6 +125,8 @@ impl Doubt {
 pub(in crate::relay) struct Assumptions {
     pub(in crate::relay) skipped: Vec<Skipped>,
     pub(in crate::relay) are_skips_unknown: bool,
+    /// The tables all of whose rows without a record are pending.
+    pub(in crate::relay) backfilled: Vec<String>,
     /// No record of these rows was sent before this time, in Unix milliseconds.
     pub(in crate::relay) sent_after: Option<i64>,
     /// If set, a row may predate the selection unless its time column is at least this value.

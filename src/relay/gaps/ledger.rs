@@ -128,6 +128,12 @@ impl GapLedger {
         self.open.iter().chain(&self.unverified)
     }
 
+    /// Returns the new outboxes whose rows have yet to be sent.
+    pub(crate) fn backfilled_tables(&self) -> impl Iterator<Item = &String> {
+        let is_due = |gap: &&Gap| gap.has_backfill(BackfillState::Pending);
+        self.open.iter().filter(is_due).flat_map(|gap| &gap.tables)
+    }
+
     /// Returns the gaps that operators see. A tentative one is no incident while it is audited.
     pub(crate) fn reported(&self) -> impl Iterator<Item = &Gap> {
         let open = self.open.iter().filter(|gap| !gap.is_tentative);

@@ -14,6 +14,7 @@ pub(crate) struct GapList {
     /// The latest gaps that an operator closed.
     pub(crate) dismissed: Vec<Dismissal>,
     skipped: Vec<Skipped>,
+    backfilled: Vec<String>,
     /// Whether the role can store gaps. If not, a running process may know of others.
     pub(crate) is_stored: bool,
     /// Whether the store is denied, so that it may have further gaps and skips.
@@ -35,6 +36,7 @@ impl GapList {
             unverified: unverified.pop(),
             dismissed: ledger.dismissed.clone(),
             skipped: ledger.skipped.clone(),
+            backfilled: ledger.backfilled_tables().cloned().collect(),
             is_stored: storage_warning.is_none(),
             is_unreadable: false,
             storage_warning,
@@ -62,6 +64,7 @@ impl GapList {
             has_gap: !self.open.is_empty(),
             is_unreadable: self.is_unreadable,
             skipped: self.skipped,
+            backfilled: self.backfilled,
         }
     }
 

@@ -446,6 +446,8 @@ fn assume(
     Assumptions {
         skipped: skipped.to_vec(),
         are_skips_unknown: false,
+        // A backfill may leave rows out, so it must not close another gap.
+        backfilled: Vec::new(),
         sent_after: gap.since.time.filter(|_| has_delivery_timestamps),
         new_since: may_be_older.then(|| gap.since.time.unwrap_or(i64::MAX)),
         streamed: streamed.unwrap_or_default(),
