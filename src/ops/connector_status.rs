@@ -482,6 +482,10 @@ impl ConnectorStatus {
 
     /// Records the start or end of a snapshot.
     pub fn set_snapshot_running(&self, is_running: bool) {
+        if self.counters().is_snapshot_running() && !is_running {
+            // Otherwise the snapshot's duration would make the rest of the start look blocked.
+            self.shared.health.restart_clock();
+        }
         self.metrics().snapshot_running.set(bool_to_f64(is_running));
         self.shared.counters.set_snapshot_running(is_running);
     }

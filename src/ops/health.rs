@@ -161,6 +161,11 @@ impl Health {
         (current.state.clone(), current.since)
     }
 
+    /// Makes the current state count as just entered.
+    pub(super) fn restart_clock(&self) {
+        self.lock_state().since = clock::wall_time();
+    }
+
     fn lock_state(&self) -> MutexGuard<'_, TimedState> {
         self.state.lock()
     }

@@ -27,9 +27,9 @@ impl fmt::Display for SnapshotProgress {
         match self.total {
             Some(total) => {
                 let total = quantity(total.max(self.done), "row", "rows");
-                write!(f, "{} of {total} sent", self.done)
+                write!(f, "{} of {total} done", self.done)
             }
-            None => write!(f, "{} sent", quantity(self.done, "row", "rows")),
+            None => write!(f, "{} done", quantity(self.done, "row", "rows")),
         }
     }
 }

@@ -116,6 +116,11 @@ impl<'c> DeliveryHealth<'c> {
         self.blockage = blockage;
     }
 
+    /// Makes the next [`report`](Self::report) of this cause reach the log, because it is about another event.
+    pub(crate) fn renew_log_limit(&mut self, cause: Cause) {
+        self.log_limits.remove(&cause);
+    }
+
     /// Reports the current reason delivery is stalled. If there is no such reason, a pending schema
     /// change is reported instead, but not logged: the code that detected it has already done so.
     pub(crate) fn report(&mut self, stall_reason: Option<Problem>) {

@@ -68,6 +68,10 @@ impl<'c> HoldingSlot<'c> {
         self.note.as_ref().is_some_and(|note| note.has_outbox)
     }
 
+    pub(super) fn is_snapshot_settled(&self) -> bool {
+        self.is_snapshot_settled
+    }
+
     fn unfinished_snapshot(&self) -> SnapshotExtent {
         let note = self.note.as_ref();
         note.map_or(SnapshotExtent::None, FirstStartNote::unfinished_snapshot)

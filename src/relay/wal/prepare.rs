@@ -319,7 +319,10 @@ impl WalPreflight<'_, '_> {
         if let Some(finding) = survey.exclusive_finding(outcome) {
             return Err(finding.into());
         }
-        if situation.answers.is_unread && !situation.answers.has_unreadable_changes {
+        // Without a store, only this process knows that the slot follows its own snapshot.
+        let is_own_slot = self.first_start.holding_slot.is_snapshot_settled();
+        if situation.answers.is_unread && !situation.answers.has_unreadable_changes && !is_own_slot
+        {
             gaps.on_unread_slot();
         }
         if let Some(recovery) = &survey.related.recovery_slot

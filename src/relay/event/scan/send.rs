@@ -276,10 +276,11 @@ impl<'s, 'c, 'r> ScanSender<'s, 'c, 'r> {
             return Err(error.into());
         }
 
+        let problem = Failure::from(error).to_problem();
         if self.blocker.replace(number) != Some(number) {
             self.sender.status.record_poison_event();
+            self.sender.waiter.health.renew_log_limit(problem.cause);
         }
-        let problem = Failure::from(error).to_problem();
         self.sender.waiter.health.set_blockage(Some(problem));
         self.sender.waiter.health.report(None);
         self.wait_behind_blocker().await

@@ -41,7 +41,8 @@ pub(crate) async fn check_existing_rows(
     let space = format_size(2 * bytes);
     let need = match method {
         ReadMethod::Held => Finding::ok(format!(
-            "The snapshot has the server sort and hold {rows}, which needs up to about {space} of temporary space."
+            "The snapshot has the server sort and hold {rows}, which needs up to about {space} of temporary space. \
+             If the server refuses that, the rows are read in one transaction."
         )),
         ReadMethod::OneTransaction if !configured.is_empty() => Finding::warning(
             format!(
