@@ -109,8 +109,15 @@ async fn fetch_status(
 
     status.add_first_start(&survey, is_claimed);
     if survey.related.holding_slot.is_some() && survey.awaited.is_none() {
-        let rows = count_unsent_rows(&database, &survey).await;
-        status.backlog.unsent_rows = rows.unwrap_or_else(|_| Some(None.into()));
+        // Only the instance that is sending the rows knows how many are left.
+        let unknown = Some(None.into());
+        status.backlog.unsent_rows = if is_claimed {
+            unknown
+        } else {
+            count_unsent_rows(&database, &survey)
+                .await
+                .unwrap_or(unknown)
+        };
     }
 
     let omitted = check_omitted_operations(&facts.stream, source);

@@ -9,7 +9,7 @@ use super::plan::{Move, Outcome, Refusal, Step, Trial};
 use super::recovery_slot::{apply_move, hold_position, read_history};
 use super::situation::Fitness;
 use super::slot_guard::{SlotGuard, record_owner};
-use super::standby::stand_by;
+use super::standby::{stand_by, stand_by_during_first_start};
 use super::survey::Survey;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
@@ -189,7 +189,8 @@ impl WalPreflight<'_, '_> {
     ) -> Result<Survey, SourceError> {
         let config = self.config;
         let store = self.gaps.store();
-        let (facts, is_claimed) = inspect_and_claim(database, config, self.status).await?;
+        let (facts, is_claimed) =
+            inspect_and_claim(database, config, self.monitor, self.status).await?;
         let state = store.refresh_for_start(database, &facts.stream).await?;
 
         // A standby must judge a missing slot like the instance that was reading it.
@@ -403,10 +404,11 @@ fn refusal(findings: &[Finding]) -> Failure {
 }
 
 /// Returns the server's state, and whether the session has claimed the slot because it may have to
-/// be created or replaced.
+/// be created or replaced. Stands by while another instance is creating it.
 async fn inspect_and_claim(
     database: &dyn SlotSession,
     config: &PostgresSettings,
+    monitor: &ServerMonitor,
     status: &ops::ConnectorStatus,
 ) -> Result<(Facts, bool), SourceError> {
     let options = &config.source;
@@ -415,23 +417,32 @@ async fn inspect_and_claim(
         tracing::warn!(cause = %Cause::StartBlocked, "{reason}");
     };
 
-    // Facts about the slot stay valid only if no other slot was standing in for it before they were read.
-    let has_stand_in = database
-        .slot_facts(&options.slot.holding())
-        .await?
-        .is_some()
-        || database
+    loop {
+        // Facts about the slot stay valid only if no other slot was standing in for it before they were read.
+        let is_held = database
+            .slot_facts(&options.slot.holding())
+            .await?
+            .is_some();
+        let is_recovering = database
             .slot_facts(&options.slot.recovery())
             .await?
             .is_some();
-    let facts = database.inspect(options, &report_wait).await?;
+        let facts = database.inspect(options, &report_wait).await?;
 
-    let is_settled = |slot: &SlotFacts| !slot.is_lost() && (slot.active || !has_stand_in);
-    if facts.stream.slot.as_ref().is_some_and(is_settled) {
-        return Ok((facts, false));
+        let has_stand_in = is_held || is_recovering;
+        let is_settled = |slot: &SlotFacts| !slot.is_lost() && (slot.active || !has_stand_in);
+        if facts.stream.slot.as_ref().is_some_and(is_settled) {
+            return Ok((facts, false));
+        }
+
+        match database.claim_slot(&options.slot).await {
+            // The previous holder of the claim may have created everything.
+            Ok(()) => return Ok((database.facts(options).await?, true)),
+            Err(SourceError::NotYet(reason)) if facts.stream.slot.is_none() && !is_recovering => {
+                let wait = stand_by_during_first_start(database, monitor, config, &reason, status);
+                Box::pin(wait).await?;
+            }
+            Err(error) => return Err(error),
+        }
     }
-
-    database.claim_slot(&options.slot).await?;
-    // The previous holder of the claim may have created everything.
-    Ok((database.facts(options).await?, true))
 }

@@ -1,4 +1,5 @@
-//! The wait for a slot that another instance, or this one's previous connection, is reading.
+//! The wait for a slot that another instance is creating or reading, or that this one's previous
+//! connection is reading.
 
 use std::io;
 use std::pin::pin;
@@ -18,6 +19,9 @@ const SLOT_RELEASE_GRACE: Duration = Duration::from_millis(500);
 
 /// The interval between checks for a new holder of a slot that was not seen free.
 const HOLDER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The interval between checks for the end of another instance's first start.
+const CLAIM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Waits until the slot is inactive. Earlier check results may be stale afterwards.
 pub(super) async fn stand_by(
@@ -58,19 +62,52 @@ pub(super) async fn stand_by(
     tokio::select! {
         biased;
         outcome = slot_release => outcome?,
-        () = monitor.smart_shutdown() => {
-            return Err(SourceError::Io {
-                server: database.server().to_string(),
-                doing: "waiting for the replication slot",
-                source: io::Error::other("the server is shutting down"),
-            });
-        }
+        () = monitor.smart_shutdown() => return Err(shutdown_error(database)),
         // Another instance can take the slot between two checks. This one is then its standby.
         outcome = wait_for_other_holder(database, slot, pid), if is_own => return outcome,
     }
     status.set_starting();
     tracing::info!("Replication slot {slot} is free.");
     Ok(())
+}
+
+/// Waits until no other instance has the claim on a slot that does not exist yet, which lasts for its whole
+/// snapshot. Earlier check results may be stale afterwards.
+pub(super) async fn stand_by_during_first_start(
+    database: &dyn SlotSession,
+    monitor: &ServerMonitor,
+    config: &PostgresSettings,
+    reason: &str,
+    status: &ops::ConnectorStatus,
+) -> Result<(), SourceError> {
+    let slot = &config.source.slot;
+    sleep(SLOT_RELEASE_GRACE).await;
+    if database.slot_claimant(slot).await?.is_none() {
+        return Ok(());
+    }
+
+    let _broker_check = standby_check::start(&config.sink, status);
+    status.report_standby(Problem::new(Cause::Standby, reason));
+    tracing::info!(cause = %Cause::Standby, "Standing by: {reason}.");
+
+    while database.slot_claimant(slot).await?.is_some() {
+        tokio::select! {
+            biased;
+            () = monitor.smart_shutdown() => return Err(shutdown_error(database)),
+            () = sleep(CLAIM_CHECK_INTERVAL) => {}
+        }
+    }
+    status.wait_for_latest_changes().await;
+    status.set_starting();
+    Ok(())
+}
+
+fn shutdown_error(database: &dyn SlotSession) -> SourceError {
+    SourceError::Io {
+        server: database.server().to_string(),
+        doing: "waiting for the replication slot",
+        source: io::Error::other("the server is shutting down"),
+    }
 }
 
 async fn wait_for_other_holder(

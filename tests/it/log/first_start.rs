@@ -241,7 +241,7 @@ async fn second_instance_takes_over_interrupted_snapshot() {
     // Suspend the first instance so that it cannot finish before the second starts.
     first.signal("STOP");
     let mut second = setup.spawn();
-    second.wait_for_log("waiting for it to finish").await;
+    second.wait_for_cause("standby").await;
     first.kill();
     second.wait_until_reading().await;
     let sent: std::collections::BTreeSet<String> = delivered_keys(&database).into_iter().collect();
