@@ -18,6 +18,7 @@ use crate::config::PostgresSettings;
 use crate::model::{format_size, quantity};
 use crate::relay::error::Failure;
 use crate::relay::event::scan::{RowScan, ScanActivity, SnapshotSender};
+use crate::source::advisory::Advisory;
 use crate::source::postgres::{OutboxFacts, SlotReader, SourceError};
 use crate::source::table::{RowSelection, Table};
 
@@ -33,7 +34,8 @@ pub(super) struct StoredRows<'r> {
     config: &'r PostgresSettings,
     reader: &'r dyn SlotReader,
     tables: Vec<(Table, RowSelection)>,
-    total: u64,
+    /// `None` if the server has refused to count the rows.
+    total: Option<u64>,
     /// The reader's server process, if its transaction is still open.
     open_transaction: Option<i32>,
 }
@@ -69,11 +71,14 @@ impl<'r> StoredRows<'r> {
         }
 
         let is_ordered = order_rows(config, reader, &mut outboxes, method).await?;
-        let (mut total, mut unordered) = (0, Vec::new());
+        let (mut total, mut unordered) = (Some(0), Vec::new());
         for (rows, is_ordered) in outboxes.iter().zip(is_ordered) {
-            let count = reader.count(&rows.table, &rows.selection).await?;
-            total += count;
-            unordered.extend((count > 1 && !is_ordered).then_some(rows.table.name()));
+            let count = reader.count(&rows.table, &rows.selection).await;
+            let count = count.unless_refused()?;
+            total = total.zip(count).map(|(total, count)| total + count);
+            if !is_ordered && count.is_none_or(|count| count > 1) {
+                unordered.push(rows.table.name());
+            }
         }
         if let Some(warning) =
             describe_lack_of_order(config, unordered, method == ReadMethod::OneTransaction)
@@ -112,7 +117,7 @@ impl<'r> StoredRows<'r> {
         let outcome = tokio::select! {
             biased;
             error = Box::pin(watch.run(transaction, activity)) => Err(error),
-            outcome = Box::pin(sender.send(rows, Some(self.total), activity)) => outcome,
+            outcome = Box::pin(sender.send(rows, self.total, activity)) => outcome,
         };
         outcome.map_err(|error| self.explain(error))
     }

@@ -76,9 +76,11 @@ async fn interrupt_snapshot(database: &TestDatabase) -> Setup {
     setup.set("snapshot.mode", "initial");
     setup.set("slot.failover", "true");
 
+    setup.set("outboxd.on.fatal", "exit");
     let (code, output) = setup.run_until_exit();
+    setup.connector.remove("outboxd.on.fatal");
     let holding_slot = holding_slot_of(database, &database.name).await;
-    assert_eq!(code, 3, "{output}");
+    assert_eq!(code, 1, "{output}");
     assert!(output.contains(&holding_slot), "{output}");
     assert_only_failover_slot(database, &holding_slot).await;
 

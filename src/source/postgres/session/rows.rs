@@ -311,9 +311,9 @@ impl TableReader for RowReader {
     }
 
     async fn count(&self, table: &Table, selection: &RowSelection) -> Result<u64, DatabaseError> {
-        let count = self.count_rows(table, selection).await?;
+        let count = self.count_rows(table, selection).await;
         self.end_turn().await?;
-        Ok(count)
+        Ok(count?)
     }
 
     async fn visit(

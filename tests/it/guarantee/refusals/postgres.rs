@@ -38,7 +38,12 @@ pub const WAL: &[Guard] = &[
     Guard::new("pg_copy_logical_replication_slot", "It secures the position."),
     Guard::new("pg_drop_replication_slot", "A slot that is left behind fills the disk."),
     Guard::new("SET TRANSACTION SNAPSHOT", "The snapshot must match its position."),
-    Guard::new("pg_catalog.pg_relation_size(oid) > 0", "It selects the tables that a snapshot reads, within its transaction."),
+    Guard::new("pg_catalog.pg_relation_size(oid) IS DISTINCT FROM 0", "It selects the tables that a snapshot reads, within its transaction."),
+    Guard::new("AS claimant", "A snapshot's rows must not follow the events that another replica has sent."),
+    Guard::new("NULLIF(c.reltoastrelid", "The tables' size decides whether the server's disk can hold their rows."),
+    Guard::new("SAVEPOINT outboxd_unlocked", "It limits the snapshot's locks."),
+    Guard::new("current_setting('track_commit_timestamp')", "It decides the order of the snapshot's rows."),
+    Guard::new("pg_relation_filenode(rel)", "A rewritten table would look empty."),
     Guard::new("outboxd_rows", "It reads the snapshot's rows."),
     Guard::new("COMMIT", "It ends the snapshot."),
     Guard::new("IDENTIFY_SYSTEM", "It detects another server or timeline."),
@@ -48,7 +53,6 @@ pub const WAL: &[Guard] = &[
 #[rustfmt::skip]
 const ENVELOPE: &[Guard] = &[
     Guard::new("GROUP BY virtualtransaction", "The catalog must show a table's key as the stream's transaction left it."),
-    Guard::new("AS claimant", "A snapshot must not overwrite the changes that another replica has sent."),
 ];
 
 /// Returns the statements that the WAL needs only for the requested form.

@@ -40,7 +40,7 @@ pub(super) enum Series {
     None,
     /// The server has a copy of every table's rows, and the transaction has ended.
     Held,
-    /// The transaction stays open, and locks one table at a time.
+    /// The transaction is open, and locks one table at a time.
     InTurn,
     /// That transaction was given up.
     RolledBack,
@@ -66,7 +66,7 @@ impl RowReader {
         let memory = (HELD_MEMORY_KB / tables.max(1)).max(MIN_MEMORY_KB);
         let sql =
             format!("SET LOCAL lock_timeout = '{LOCK_TIMEOUT}'; SET LOCAL work_mem = '{memory}kB'");
-        self.session.execute(OPERATION, &sql).await
+        self.begin_turns(&sql).await
     }
 
     /// Has the server copy the selected rows, and ends the transaction. The scans of these tables then
@@ -93,7 +93,11 @@ impl RowReader {
     /// Keeps the transaction open, but locks only the table that is being read. An index is preferred
     /// to sorting, which would need temporary space.
     pub(crate) async fn read_in_turn(&self) -> Result<(), SourceError> {
-        let sql = format!("SET LOCAL enable_sort = off; SAVEPOINT {SAVEPOINT}");
+        self.begin_turns("SET LOCAL enable_sort = off").await
+    }
+
+    async fn begin_turns(&self, settings: &str) -> Result<(), SourceError> {
+        let sql = format!("{settings}; SAVEPOINT {SAVEPOINT}");
         self.session.execute(OPERATION, &sql).await?;
         *self.series.lock() = Series::InTurn;
         Ok(())
@@ -118,7 +122,7 @@ impl RowReader {
         }
     }
 
-    /// Releases the lock on the table whose turn it was.
+    /// Releases the lock on the table whose turn it was, and recovers from a refused count (rule R24).
     pub(super) async fn end_turn(&self) -> Result<(), SourceError> {
         if self.series() != Series::InTurn {
             return Ok(());
