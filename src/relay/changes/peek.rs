@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use super::obstacle;
 use super::preflight::{ChangePreflight, ensure_readable};
 use super::scan::{ScanEntry, scan, scan_snapshot};
+use super::snapshot::SnapshotTables;
 use crate::relay::changes::ChangeConfig;
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::OwnedRecord;
@@ -37,7 +38,8 @@ pub(crate) async fn peek_pending_changes(
     let (after, is_snapshot_due) = (preflight.log_start(), preflight.is_snapshot_due());
     let (source, planner) = (config.change_source(), &mut preflight.planner);
     if is_snapshot_due {
-        let rows = scan_snapshot(&*source, planner, |it, event| show(it, event, None));
+        let snapshot = Box::pin(SnapshotTables::open(&*source, None, None, planner)).await?;
+        let rows = scan_snapshot(&snapshot, planner, |it, event| show(it, event, None));
         if Box::pin(rows).await?.is_break() {
             return Ok(());
         }

@@ -2,7 +2,7 @@
 //! backfill or `replay`.
 
 use super::planner::ChangePlanner;
-use crate::model::{TableName, list_names};
+use crate::model::list_names;
 use crate::relay::error::Failure;
 use crate::source::changes::{ChangeSource, OrderColumns, SnapshotRows};
 use crate::source::table::{RowSelection, Table};
@@ -66,14 +66,13 @@ impl RowOrder {
     }
 }
 
-/// Sets the order of a snapshot's registered outboxes. Returns those that have several rows to
-/// send, but record no order.
+/// Sets the order of a snapshot's registered outboxes. Returns those that record none.
 pub(super) async fn sort(
     outboxes: &mut [(Table, RowSelection)],
     rows: &dyn SnapshotRows,
     source: &dyn ChangeSource,
     planner: &ChangePlanner<'_>,
-) -> Result<Vec<TableName>, Failure> {
+) -> Result<Vec<(Table, RowSelection)>, Failure> {
     let mut unordered = Vec::new();
     for (table, selection) in outboxes {
         let plan = planner.translator.plan(table.relation.id);
@@ -87,15 +86,25 @@ pub(super) async fn sort(
 
         let order = RowOrder::choose(table, sources);
         selection.order_by = order.order_by;
-        if !order.is_recorded && rows.has_several_rows(table, selection).await? {
-            unordered.push(table.name().clone());
+        if !order.is_recorded {
+            unordered.push((table.clone(), selection.clone()));
         }
     }
     Ok(unordered)
 }
 
 /// Logs one warning for all the tables whose snapshot can reorder a key's events.
-pub(super) fn warn_of_unordered(tables: &[TableName]) {
+pub(super) async fn warn_of_unordered(
+    unordered: &[(Table, RowSelection)],
+    rows: &dyn SnapshotRows,
+) -> Result<(), Failure> {
+    let mut tables = Vec::new();
+    for (table, selection) in unordered {
+        if rows.has_several_rows(table, selection).await? {
+            tables.push(table.name());
+        }
+    }
+
     if !tables.is_empty() {
         tracing::warn!(
             "The order in which the rows of {} were written is not recorded, so the snapshot may send \
@@ -104,4 +113,5 @@ pub(super) fn warn_of_unordered(tables: &[TableName]) {
             list_names(tables)
         );
     }
+    Ok(())
 }

@@ -7,7 +7,7 @@ use super::preflight::ensure_readable;
 use super::snapshot::SnapshotTables;
 use crate::relay::error::{Failure, ProtocolViolation};
 use crate::relay::event::event_from_row;
-use crate::source::changes::{Change, ChangeSession, ChangeSource, Obstacle, SourcePosition};
+use crate::source::changes::{Change, ChangeSession, Obstacle, SourcePosition};
 use crate::translate::{Event, EventTranslator};
 
 /// The location of an event in the log.
@@ -74,13 +74,12 @@ pub(super) async fn scan(
     }
 }
 
-/// Visits the events that a snapshot would send now, until `visit` breaks.
+/// Visits the events of a snapshot, until `visit` breaks.
 pub(super) async fn scan_snapshot(
-    source: &dyn ChangeSource,
+    snapshot: &SnapshotTables,
     planner: &mut ChangePlanner<'_>,
     mut visit: impl FnMut(&mut EventTranslator, &Event<'_>) -> Step,
 ) -> Step {
-    let snapshot = SnapshotTables::open(source, None, None, planner).await?;
     let mut rows = snapshot.scan(planner);
     while let Some(row) = rows.next(&mut planner.translator).await? {
         if visit(&mut planner.translator, &row.event()?)?.is_break() {

@@ -5,6 +5,7 @@
 //! therefore starts again. Of the rows that were deleted meanwhile, the log supplies only the newer ones.
 
 use super::planner::{ChangePlanner, to_failure};
+use super::row_order;
 use crate::model::quantity;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::Failure;
@@ -43,12 +44,22 @@ impl SnapshotTables {
             }
         }
 
-        let unordered = super::row_order::sort(&mut outboxes, &*rows, source, planner).await?;
+        let unordered = row_order::sort(&mut outboxes, &*rows, source, planner).await?;
         // A preview has no position, and sends nothing.
         if position.is_some() {
-            super::row_order::warn_of_unordered(&unordered);
+            row_order::warn_of_unordered(&unordered, &*rows).await?;
         }
         Ok(Self { rows, outboxes })
+    }
+
+    /// Spares the server the sorting. A table without a key needs its sort columns to identify the rows.
+    pub(super) fn in_any_order(mut self) -> Self {
+        for (table, selection) in &mut self.outboxes {
+            if table.relation.columns.iter().any(|column| column.is_key) {
+                selection.order_by.clear();
+            }
+        }
+        self
     }
 
     pub(super) fn scan(&self, planner: &ChangePlanner<'_>) -> RowScan<'_> {

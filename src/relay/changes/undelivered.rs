@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use super::planner::ChangePlanner;
 use super::preflight::ChangePreflight;
 use super::scan::{ScanEntry, scan, scan_snapshot};
+use super::snapshot::SnapshotTables;
 use crate::relay::changes::ChangeConfig;
 use crate::relay::error::Failure;
 use crate::source::changes::{ChangeSession, ChangeSource, SourcePosition};
@@ -17,7 +18,7 @@ pub(in crate::relay) struct PositionSnapshot<'c> {
     planner: ChangePlanner<'c>,
     /// `None` if the log had no position yet, so that every event is pending.
     position: Option<SourcePosition>,
-    /// The source, if a snapshot is due, so that every row is pending.
+    /// The source, if a snapshot is due, so that its rows are pending.
     snapshot: Option<Arc<dyn ChangeSource>>,
 }
 
@@ -59,7 +60,9 @@ impl<'c> PositionSnapshot<'c> {
         let after = position.filter(|_| boundary.is_none());
         let (session, planner) = (&mut *self.session, &mut self.planner);
         if let Some(source) = &self.snapshot {
-            let rows = scan_snapshot(&**source, planner, |translator, event| {
+            let snapshot = Box::pin(SnapshotTables::open(&**source, None, None, planner)).await?;
+            let snapshot = snapshot.in_any_order();
+            let rows = scan_snapshot(&snapshot, planner, |translator, event| {
                 if let Some(id) = translator.row_id(event) {
                     visit(&id, translator.origin_checksum(event), true);
                 }

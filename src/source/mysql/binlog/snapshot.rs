@@ -6,6 +6,7 @@
 //!
 //! A scan by the table's key takes short statements. Any other order comes from a cursor, because
 //! such statements would miss a row whose sort key changes, and could each take a pass over the table.
+//! A table that is too large for a cursor is read in such statements if its order is indexed and stable.
 
 mod commits;
 mod survey;
@@ -40,7 +41,7 @@ const SURVEY_SQL: &str = "SET SESSION innodb_lock_wait_timeout = 1; SET SESSION 
 
 /// A count only shows the progress, so it must not use up the session's timeout at each attempt.
 const COUNT_TIME_LIMIT: Duration = Duration::from_secs(10);
-/// The most rows that the server sorts unless it is asked to. With UUIDs as their keys, they take
+/// The most rows that the server lists for a cursor unless it is asked to. With UUIDs as their keys, they take
 /// about 1 GB of temporary space.
 const MAX_SORTED_ROWS: usize = 4_000_000;
 /// The server has no temporary file, disk space, sort memory or prepared statement for a cursor.
@@ -162,49 +163,60 @@ impl<S: Survey> TableSnapshot<S> {
             indexes,
         } = self.survey.read_keys(table.name()).await?;
 
-        if !key.as_deref().unwrap_or_default().starts_with(order) {
-            let is_indexed = indexes.iter().any(|index| index.first() == order.first());
-            if self.try_cursor(table, selection, is_indexed).await? {
+        let is_key_order = key.as_deref().unwrap_or_default().starts_with(order);
+        let mut paged_order = None;
+        if !is_key_order {
+            let Some(obstacle) = self.try_cursor(table, selection).await? else {
                 return Ok(());
+            };
+
+            let is_indexed = indexes.iter().any(|index| index.first() == order.first());
+            let is_pageable = |name: &&String| is_indexed && self.is_stable(table, name);
+            paged_order = order.first().filter(is_pageable).map(String::as_str);
+            if paged_order.is_none() {
+                tracing::warn!(
+                    "The snapshot cannot sort the rows of {} by {}, so it may send events with the same key in \
+                     another order: {obstacle}.",
+                    table.name(),
+                    order.join(", ")
+                );
             }
         }
 
         let mut selection = selection.clone();
-        selection.order_by = match key {
-            Some(_) => Vec::new(),
+        selection.order_by = match (paged_order, key) {
+            (Some(_), _) => order.clone(),
+            (None, Some(_)) => Vec::new(),
             // The reader then identifies the rows by the last sort column.
-            None => Vec::from_iter(order.last().cloned()),
+            (None, None) => Vec::from_iter(order.last().cloned()),
         };
-        selection
-            .conditions
-            .extend(self.survey.limit_scan(table.name()).await?);
-        self.reader.open(table, &selection).await
+        let limit = self.survey.limit_scan(table.name(), paged_order).await?;
+        self.reader.open_pages(table, &selection, limit).await
     }
 
-    /// Opens the scan with a cursor. Returns `false`, with a warning, if the server cannot afford one.
-    async fn try_cursor(
-        &self,
-        table: &Table,
-        selection: &RowSelection,
-        is_indexed: bool,
-    ) -> Result<bool> {
+    /// Returns whether an update leaves the column alone, unless it names it.
+    fn is_stable(&self, table: &Table, column: &str) -> bool {
+        let definition = self.definitions.get(&table.relation.id);
+        let column = definition.and_then(|definition| definition.column(column));
+        column.is_some_and(|column| !column.has_on_update)
+    }
+
+    /// Opens the scan with a cursor, or returns why the server cannot afford one.
+    async fn try_cursor(&self, table: &Table, selection: &RowSelection) -> Result<Option<String>> {
         let name = table.name();
         let order = selection.order_by.join(", ");
 
         let max_rows = scale_limit(MAX_SORTED_ROWS);
-        let is_limited = !is_indexed && !self.is_order_configured;
-        if is_limited && self.reader.exceeds(table, selection, max_rows).await? {
-            tracing::warn!(
-                "Table {name} has more than {max_rows} rows and no index on {order}, so the snapshot may send \
-                 events with the same key in another order. To have the server sort the rows in its temporary \
-                 space anyway, set outboxd.snapshot.order.by={order}."
-            );
-            return Ok(false);
+        if !self.is_order_configured && self.reader.may_exceed(table, selection, max_rows).await? {
+            return Ok(Some(format!(
+                "it may have more than {max_rows} rows to send; create an index on that column, or have the server \
+                 sort them in its temporary space anyway with outboxd.snapshot.order.by={order}"
+            )));
         }
 
         let outcome = self.reader.open_cursor(table, selection, &self.options);
         let refusal = match outcome.await {
-            Ok(()) => return Ok(true),
+            Ok(()) => return Ok(None),
             Err(error)
                 if error
                     .code()
@@ -222,11 +234,7 @@ impl<S: Survey> TableSnapshot<S> {
             );
             return Err(MySqlError::Unusable(message).into());
         }
-        tracing::warn!(
-            "The rows of table {name} cannot be sorted by {order}, so the snapshot may send events with the \
-             same key in another order: {refusal}."
-        );
-        Ok(false)
+        Ok(Some(refusal.to_string()))
     }
 }
 
@@ -242,7 +250,7 @@ impl<S: Survey> SnapshotRows for TableSnapshot<S> {
     }
 
     async fn has_several_rows(&self, table: &Table, selection: &RowSelection) -> Result<bool> {
-        let result = self.reader.exceeds(table, selection, 1).await;
+        let result = self.reader.may_exceed(table, selection, 1).await;
         self.explain(table.relation.id, result).await
     }
 

@@ -5,14 +5,19 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::sync::Mutex;
 
-use super::scan::{Scan, where_condition};
+use super::scan::{Scan, is_search_timeout, where_condition};
 use crate::source::DatabaseError;
 use crate::source::mysql::connection::{Connection, quote_table};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
-use crate::source::table::{FetchSize, RowSelection, RowVisitor, StoredRow, Table, TableReader};
+use crate::source::table::{
+    FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table, TableReader,
+};
 
 type Result<T> = std::result::Result<T, DatabaseError>;
+
+/// The time for finding out whether a table is small.
+const SIZE_SEARCH_TIME: Duration = Duration::from_secs(20);
 
 /// What a snapshot needs for a table of any size. MariaDB is not supported.
 #[async_trait]
@@ -25,8 +30,22 @@ pub(in crate::source::mysql) trait SnapshotReader: TableReader {
         limit: Duration,
     ) -> Result<u64>;
 
-    /// Returns whether more than `limit` rows are selected, without reading on after that many.
-    async fn exceeds(&self, table: &Table, selection: &RowSelection, limit: usize) -> Result<bool>;
+    /// Returns `false` if a short search shows that at most `limit` rows are selected.
+    async fn may_exceed(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+        limit: usize,
+    ) -> Result<bool>;
+
+    /// Starts an ordered scan in short statements. Each page lists the rows within `limit`, selected or
+    /// not, because the search for a page of rare ones could outlast the session's timeout.
+    async fn open_pages(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+        limit: Option<RowCondition>,
+    ) -> Result<()>;
 
     /// Starts an ordered scan of the rows that are selected now. It takes one pass over the table and
     /// temporary space for the rows' keys, and returns a row even if its sort key changes.
@@ -79,13 +98,39 @@ impl SnapshotReader for RowReader {
             .await
     }
 
-    async fn exceeds(&self, table: &Table, selection: &RowSelection, limit: usize) -> Result<bool> {
+    async fn may_exceed(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+        limit: usize,
+    ) -> Result<bool> {
         let sql = format!(
             "SELECT 1 FROM {} WHERE {} LIMIT {limit}, 1",
             quote_table(table.name()),
             where_condition(table, selection)?
         );
-        Ok(!self.connection.query(&sql).await?.is_empty())
+        let sql = self.connection.with_time_limit(&sql, SIZE_SEARCH_TIME);
+        match self.connection.query(&sql).await {
+            Err(error) if is_search_timeout(&error) => Ok(true),
+            rows => Ok(!rows?.is_empty()),
+        }
+    }
+
+    async fn open_pages(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+        limit: Option<RowCondition>,
+    ) -> Result<()> {
+        let columns = Vec::from_iter(table.value_names());
+        let mut scan = Scan::open(&self.connection, table, &columns, selection, true).await?;
+        let listed = RowSelection {
+            conditions: Vec::from_iter(limit),
+            ..RowSelection::default()
+        };
+        scan.list_condition = where_condition(table, &listed)?;
+        *self.scan.lock().await = Some(scan);
+        Ok(())
     }
 
     async fn open_cursor(

@@ -36,7 +36,9 @@ pub(super) struct Scan {
     identity: Identity,
     order: SortKey,
     list_rows: usize,
+    /// The condition on the rows that are returned, and that on those which a page lists.
     condition: String,
+    pub(super) list_condition: String,
     select_list: String,
     /// The converter for the table's own columns, which are selected first.
     cells: values::ResultDecoder,
@@ -94,6 +96,7 @@ impl Scan {
         let select_list = Vec::from_iter(expressions.chain(computed_sql)).join(", ");
         let selected = [stored, computed_names].concat();
         let place = |name: &&str| selected.iter().position(|it| it == name);
+        let condition = where_condition(table, selection)?;
         Ok(Self {
             identity: Identity::new(&layout, &key)?,
             order: SortKey::new(&layout, &order, is_steady)?,
@@ -101,7 +104,8 @@ impl Scan {
                 true => INDEXED_LIST_ROWS,
                 false => SORTED_LIST_ROWS,
             }),
-            condition: where_condition(table, selection)?,
+            list_condition: condition.clone(),
+            condition,
             select_list,
             cells: values::ResultDecoder::new(columns),
             places: (selected != names).then(|| names.iter().filter_map(place).collect()),
@@ -201,7 +205,7 @@ impl Scan {
         let sql = connection.with_time_limit(&query, SEARCH_TIMEOUT);
         self.has_listed_all = true;
         match self.list(connection, &sql).await {
-            Err(error) if error.code().is_some_and(|it| TIMEOUT_ERRORS.contains(&it)) => Ok(false),
+            Err(error) if is_search_timeout(&error) => Ok(false),
             outcome => outcome.map(|()| true),
         }
     }
@@ -215,7 +219,7 @@ impl Scan {
             self.identity.key.select_list(),
             self.order.select_list(),
             quote_table(self.layout.name()),
-            self.condition,
+            self.list_condition,
             range.as_deref().unwrap_or("1 = 1"),
             self.order.order_list(is_descending)
         )
@@ -242,6 +246,13 @@ impl Scan {
             false => Ok(()),
         }
     }
+}
+
+/// Returns whether the server has ended a statement at its time limit.
+pub(super) fn is_search_timeout(error: &MySqlError) -> bool {
+    error
+        .code()
+        .is_some_and(|code| TIMEOUT_ERRORS.contains(&code))
 }
 
 /// Returns the columns that identify a row. Without a unique index, that is the last sort column or

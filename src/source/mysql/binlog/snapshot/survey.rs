@@ -31,9 +31,13 @@ pub(super) trait Survey: Send + Sync {
     /// Detects the order of a table's rows.
     async fn row_order(&self, table: &Table) -> changes::Result<Option<OrderColumns>>;
 
-    /// Returns a condition that excludes exactly the rows after the one that is now the last by the
-    /// table's key. Returns `None` if there is no key.
-    async fn limit_scan(&self, table: &TableName) -> Result<Option<RowCondition>>;
+    /// Returns a condition that excludes exactly the rows after the one that is now the last, by
+    /// this column or else by the table's key. Returns `None` if there is neither.
+    async fn limit_scan(
+        &self,
+        table: &TableName,
+        order: Option<&str>,
+    ) -> Result<Option<RowCondition>>;
 
     /// Returns an extent that includes every row that the table has now.
     async fn read_extent(&self, table: &TableName) -> Result<Self::Extent>;
@@ -95,13 +99,18 @@ impl Survey for Connection {
         row_order(self, table, key).await
     }
 
-    async fn limit_scan(&self, table: &TableName) -> Result<Option<RowCondition>> {
+    async fn limit_scan(
+        &self,
+        table: &TableName,
+        order: Option<&str>,
+    ) -> Result<Option<RowCondition>> {
         let layout = Layout::load(self, table).await?;
-        let Some(index) = find_key(&layout.definition, &layout.indexes) else {
-            return Ok(None);
+        let key = match (order, find_key(&layout.definition, &layout.indexes)) {
+            (Some(column), _) => SortKey::new(&layout, &[column], true)?,
+            (None, Some(index)) => sort_key(&layout, index)?,
+            (None, None) => return Ok(None),
         };
 
-        let key = sort_key(&layout, index)?;
         let condition = match last_values(self, &quote_table(table), &key).await? {
             Some(last) => format!("{} IS NOT TRUE", key.follows(&last, false)),
             None => "FALSE".to_owned(),

@@ -67,7 +67,7 @@ impl Survey for Model {
         unreachable!()
     }
 
-    async fn limit_scan(&self, _: &TableName) -> Reply<Option<RowCondition>> {
+    async fn limit_scan(&self, _: &TableName, _: Option<&str>) -> Reply<Option<RowCondition>> {
         let limit = RowCondition::any_of([format!("id <= {ROWS}")].into_iter());
         Ok(self.0.lock().keys.unique.as_ref().map(|_| limit))
     }
@@ -125,14 +125,8 @@ impl TableReader for Model {
         unreachable!()
     }
 
-    async fn open(&self, _: &Table, selection: &RowSelection) -> Result<()> {
-        let end = selection
-            .conditions
-            .first()
-            .map_or("", |_| " to the last row");
-        let order = selection.order_by.first().map_or("key", String::as_str);
-        self.0.lock().scan = Some(format!("pages by {order}{end}"));
-        Ok(self.run_statement()?)
+    async fn open(&self, _: &Table, _: &RowSelection) -> Result<()> {
+        unreachable!()
     }
 
     async fn fetch(&self, _: &mut FetchSize) -> Result<Vec<StoredRow>> {
@@ -147,7 +141,19 @@ impl SnapshotReader for Model {
         unreachable!()
     }
 
-    async fn exceeds(&self, _: &Table, _: &RowSelection, limit: usize) -> Result<bool> {
+    async fn open_pages(
+        &self,
+        _: &Table,
+        selection: &RowSelection,
+        limit: Option<RowCondition>,
+    ) -> Result<()> {
+        let end = limit.map_or("", |_| " to the last row");
+        let order = selection.order_by.first().map_or("key", String::as_str);
+        self.0.lock().scan = Some(format!("pages by {order}{end}"));
+        Ok(self.run_statement()?)
+    }
+
+    async fn may_exceed(&self, _: &Table, _: &RowSelection, limit: usize) -> Result<bool> {
         Ok(self.0.lock().count > limit)
     }
 
@@ -230,7 +236,12 @@ fn large_table_is_sorted_only_by_an_index_or_on_request() {
     for (count, index, is_configured, expected) in [
         (max_rows, "id time", false, BY_TIME),
         (max_rows + 1, "id time", false, BY_KEY),
-        (max_rows + 1, "time id", false, BY_TIME),
+        (
+            max_rows + 1,
+            "time id",
+            false,
+            "pages by time to the last row",
+        ),
         (max_rows + 1, "id time", true, BY_TIME),
     ] {
         let scan = open_scan("time", is_configured, |state| {
@@ -239,6 +250,22 @@ fn large_table_is_sorted_only_by_an_index_or_on_request() {
         });
         assert_eq!(scan.unwrap(), expected, "{count} {index} {is_configured}");
     }
+}
+
+#[test]
+fn large_table_is_not_paged_by_a_column_that_updates_change() {
+    let mut outbox = define("id time");
+    outbox.columns[1].has_on_update = true;
+    let (model, snapshot, outbox, mut selection) = start(outbox);
+    model.0.lock().count = usize::MAX;
+    model.0.lock().keys = Keys {
+        unique: Some(names("id")),
+        indexes: vec![names("time")],
+    };
+    selection.order_by = names("time");
+
+    block_on(snapshot.open(&outbox, &selection)).unwrap();
+    assert_eq!(model.0.lock().scan.as_deref(), Some(BY_KEY));
 }
 
 #[test]
