@@ -92,7 +92,10 @@ impl SourceDriver for ChangeDriver<'_> {
             None => status::summarize(self.0).await?,
         };
         match StoredGaps::Changes(self.0).list().await {
-            Ok(gaps) => status::add_gaps(&mut summary, &gaps, self.0.settings()),
+            Ok(gaps) => {
+                status::add_gaps(&mut summary, &gaps, self.0.settings());
+                status::count_rows(&mut summary, &gaps, self.0).await;
+            }
             // The status has the reason, such as a missing position table.
             Err(_) if !summary.is_healthy => {}
             Err(error) => return Err(error.into()),

@@ -36,7 +36,7 @@ pub(crate) struct SourceBacklog {
     pub(crate) has_reader: Option<bool>,
     /// Whether that instance is sending its snapshot.
     pub(crate) is_in_snapshot: bool,
-    /// The rows of an unfinished snapshot. All are sent again, unless an instance says how far it has come.
+    /// The rows of an unfinished snapshot or backfill. All are sent again, unless an instance says how far it has come.
     pub(crate) unsent_rows: Option<UnsentRows>,
 }
 

@@ -60,6 +60,6 @@ pub(super) use preflight::ChangePreflight;
 pub(crate) use preflight::{check_changes, diagnose};
 pub(super) use skip::store_row_skip;
 pub(crate) use skip::{ChangeSkipError, ChangeSkipRequest, skip_changes, skip_obstacle};
-pub(crate) use status::ChangeStatus;
+pub(crate) use status::{ChangeStatus, count_unsent_rows};
 pub(crate) use traces::ChangeTraces;
 pub(super) use undelivered::PositionSnapshot;

@@ -14,7 +14,7 @@ use crate::driver::status::{
 use crate::model::finding::{Finding, Severity};
 use crate::model::quantity;
 use crate::relay::GapList;
-use crate::relay::changes::ChangeStatus;
+use crate::relay::changes::{ChangeStatus, count_unsent_rows};
 
 /// Scripts depend on the JSON form: keys may be added but never renamed. Unknown values are null.
 #[derive(Serialize)]
@@ -36,6 +36,25 @@ struct LogStatus {
 pub(super) async fn summarize(config: &dyn ChangeDatabase) -> Result<Summary, CommandError> {
     let state = ChangeStatus::read(config).await?;
     to_summary(&state, config.log_details(state.position.as_ref()).await)
+}
+
+/// Counts the rows of an unfinished snapshot or backfill. If an instance is sending them, only that
+/// knows how many are left.
+pub(super) async fn count_rows(summary: &mut Summary, gaps: &GapList, config: &dyn ChangeDatabase) {
+    let backlog = &mut summary.backlog;
+    let backfills = Vec::from_iter(gaps.open.iter().filter(|gap| gap.awaits_backfill()));
+    let backfills = match backlog.unsent_rows {
+        // The snapshot has their rows too.
+        Some(_) => None,
+        None if backfills.is_empty() => return,
+        None => Some(backfills.as_slice()),
+    };
+
+    let count = match backlog.has_reader {
+        Some(true) => None,
+        _ => count_unsent_rows(config, backfills).await,
+    };
+    backlog.unsent_rows = Some(count.into());
 }
 
 /// Adds the stored gaps to a status, under the same keys as for the WAL.
@@ -96,8 +115,7 @@ fn to_summary(state: &ChangeStatus, log: LogDetails) -> Result<Summary, CommandE
         oldest: state.oldest,
         has_reader: state.is_claimed,
         is_in_snapshot: state.is_claimed == Some(true) && state.is_snapshot_due,
-        unsent_rows: (state.is_snapshot_due && state.position.is_some())
-            .then(|| state.snapshot_rows.into()),
+        unsent_rows: (state.is_snapshot_due && state.position.is_some()).then(|| None.into()),
     };
     Summary::new(
         &status,
@@ -120,7 +138,6 @@ mod tests {
             pending: None,
             oldest: OldestEvent::Unknown,
             is_snapshot_due: false,
-            snapshot_rows: None,
             is_claimed: Some(false),
             problems: vec![Finding::error(
                 "Changes were removed.",

@@ -1,24 +1,21 @@
 //! Status of a PostgreSQL replication slot.
 
 mod text;
-
-use std::time::Duration;
+mod unsent_rows;
 
 use serde::Serialize;
 
 use crate::config::PostgresSettings;
-use crate::driver::status::{Remark, SourceBacklog, Summary, UnsentRows, UpgradeCheck, causes_of};
+use crate::driver::status::{Remark, SourceBacklog, Summary, UpgradeCheck, causes_of};
 use crate::driver::{CommandError, Output};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, GapView, OldestEvent, Operations, SlotView};
 use crate::relay::wal::findings::check_omitted_operations;
-use crate::relay::wal::{DueStart, Outcome, Survey, check_standby_lag};
+use crate::relay::wal::{Outcome, Survey, check_standby_lag};
 use crate::relay::{ExpectedGap, GapForecast, GapList, WalStore, inspect_server};
 use crate::source::advisory::Advisory;
 use crate::source::postgres::findings::diagnose_login;
-use crate::source::postgres::{
-    Database, OutboxFacts, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError,
-};
+use crate::source::postgres::{Database, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError};
 
 pub(super) async fn summarize(
     config: &PostgresSettings,
@@ -108,17 +105,8 @@ async fn fetch_status(
     status.add_expected_gaps(expected);
 
     status.add_first_start(&survey, is_claimed);
-    if survey.related.holding_slot.is_some() && survey.awaited.is_none() {
-        // Only the instance that is sending the rows knows how many are left.
-        let unknown = Some(None.into());
-        status.backlog.unsent_rows = if is_claimed {
-            unknown
-        } else {
-            count_unsent_rows(&database, &survey)
-                .await
-                .unwrap_or(unknown)
-        };
-    }
+    let is_running = is_claimed || status.active;
+    status.backlog.unsent_rows = unsent_rows::count(&database, &survey, is_running).await;
 
     let omitted = check_omitted_operations(&facts.stream, source);
     status
@@ -127,44 +115,6 @@ async fn fetch_status(
     let warnings = omitted.iter().chain(&unchecked);
     status.warnings = warnings.map(Remark::from).collect();
     Ok(status)
-}
-
-/// Counts the rows of a snapshot that is due, at a bounded cost. With a filter, that could take a
-/// whole scan, so their number is unknown.
-async fn count_unsent_rows(
-    database: &Database,
-    survey: &Survey,
-) -> Result<Option<UnsentRows>, SourceError> {
-    const MAX_ROWS: u64 = 1_000_000;
-    const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
-
-    let start = DueStart::find(database, survey).await?;
-    let Some(snapshot) = start.and_then(|start| start.snapshot) else {
-        return Ok(None);
-    };
-    let stream = &survey.facts.stream;
-    let is_filtered = |outbox: &OutboxFacts| {
-        let mut publication = stream.publication.iter();
-        publication.any(|publication| publication.row_filter(outbox).is_some())
-    };
-    if !snapshot.conditions(survey.config()).is_empty() || stream.tables.iter().any(is_filtered) {
-        return Ok(Some(None.into()));
-    }
-
-    // A migration must not keep the command waiting.
-    database.limit_statements(COUNT_TIMEOUT).await?;
-    let mut count = 0;
-    for outbox in database.outboxes_with_data(&stream.tables).await? {
-        let limit = (MAX_ROWS - count).cast_signed();
-        count += database
-            .count_rows(&outbox.table, limit)
-            .await?
-            .unsigned_abs();
-    }
-    Ok(Some(UnsentRows {
-        count,
-        is_lower_bound: count == MAX_ROWS,
-    }))
 }
 
 /// Status of a replication slot.

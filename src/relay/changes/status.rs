@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tokio::time::timeout;
+
 use super::ChangeConfig;
 use super::planner::ChangePlanner;
 use super::preflight::ChangePreflight;
@@ -10,10 +12,11 @@ use crate::clock;
 use crate::model::OldestEvent;
 use crate::model::finding::{Finding, Severity};
 use crate::relay::error::Failure;
+use crate::relay::gaps::ledger::Gap;
 use crate::source::advisory::Advisory;
 use crate::source::changes::{Change, ChangeSession, PendingCount, SourcePosition};
 
-/// The time for which the log is searched for its first pending event.
+/// The time for which the log is searched for its first pending event, or the tables' rows are counted.
 const SEARCH_TIME: Duration = Duration::from_secs(10);
 
 /// What `outboxd status` can report about any change log.
@@ -25,8 +28,6 @@ pub(crate) struct ChangeStatus {
     pub(crate) oldest: OldestEvent,
     /// Whether the rows in the tables are still to be sent. `pending` does not count them.
     pub(crate) is_snapshot_due: bool,
-    /// Their number, if the snapshot has begun, no instance is sending it, and they are counted in time.
-    pub(crate) snapshot_rows: Option<u64>,
     /// Whether an instance is the connector's reader, if the server tells.
     pub(crate) is_claimed: Option<bool>,
     /// The findings that affect delivery.
@@ -37,20 +38,7 @@ impl ChangeStatus {
     /// Queries the database without changing anything.
     pub(crate) async fn read(config: &dyn ChangeConfig) -> Result<Self, Failure> {
         let (mut session, preflight) = ChangePreflight::connect(config).await?;
-        let mut status = Self::of_session(&mut *session, preflight).await?;
-
-        if status.is_snapshot_due && status.position.is_some() && status.is_claimed != Some(true) {
-            let source = config.change_source();
-            let mut planner = ChangePlanner::new(config.settings(), &*source, "")?;
-            let count = async {
-                SnapshotTables::open(&*source, None, None, &mut planner)
-                    .await?
-                    .count()
-                    .await
-            };
-            status.snapshot_rows = Box::pin(count).await.ok().flatten();
-        }
-        Ok(status)
+        Self::of_session(&mut *session, preflight).await
     }
 
     /// Completes the result of a session's checks, without changing anything.
@@ -95,11 +83,30 @@ impl ChangeStatus {
             pending: pending.events,
             oldest,
             is_snapshot_due,
-            snapshot_rows: None,
             is_claimed,
             problems,
         })
     }
+}
+
+/// Counts the rows of the snapshot, or else of these backfills, unless that fails or takes too long.
+pub(crate) async fn count_unsent_rows(
+    config: &dyn ChangeConfig,
+    backfills: Option<&[&Gap]>,
+) -> Option<u64> {
+    let count = async {
+        let source = config.change_source();
+        let mut planner = ChangePlanner::new(config.settings(), &*source, "").ok()?;
+        let parts = backfills.map_or(vec![None], |gaps| gaps.iter().copied().map(Some).collect());
+
+        let mut total = 0;
+        for backfill in parts {
+            let tables = SnapshotTables::open(&*source, None, backfill, &mut planner).await;
+            total += tables.ok()?.count().await.ok()??;
+        }
+        Some(total)
+    };
+    timeout(SEARCH_TIME, Box::pin(count)).await.ok()?
 }
 
 /// Reads the log up to its first event. Returns `None` if that fails or takes too long.

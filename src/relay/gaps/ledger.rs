@@ -130,8 +130,8 @@ impl GapLedger {
 
     /// Returns the new outboxes whose rows have yet to be sent.
     pub(crate) fn backfilled_tables(&self) -> impl Iterator<Item = &String> {
-        let is_due = |gap: &&Gap| gap.has_backfill(BackfillState::Pending);
-        self.open.iter().filter(is_due).flat_map(|gap| &gap.tables)
+        let due = self.open.iter().filter(|gap| gap.awaits_backfill());
+        due.flat_map(|gap| &gap.tables)
     }
 
     /// Returns the gaps that operators see. A tentative one is no incident while it is audited.

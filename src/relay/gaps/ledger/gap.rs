@@ -328,6 +328,11 @@ impl Gap {
             || self.tables.contains(&table.to_string())
     }
 
+    /// Returns whether the rows of its new outboxes have yet to be sent.
+    pub(crate) fn awaits_backfill(&self) -> bool {
+        self.has_backfill(BackfillState::Pending)
+    }
+
     pub(crate) fn has_backfill(&self, state: BackfillState) -> bool {
         self.kind() == GapKind::Backfill(state)
     }
