@@ -40,6 +40,8 @@ pub(super) struct FirstStart<'c> {
     status: &'c ops::ConnectorStatus,
     pub(super) holding_slot: HoldingSlot<'c>,
     table_wait: TableWait<'c>,
+    /// The server process that had the claim for the last snapshot.
+    pub(super) claimant: Option<i32>,
 }
 
 /// Existing rows that must be sent before the slot is created.
@@ -66,6 +68,7 @@ impl<'c> FirstStart<'c> {
             config,
             holding_slot: HoldingSlot::new(config, gaps.clone()),
             table_wait: TableWait::new(config, status),
+            claimant: None,
             gaps,
             status,
         }
@@ -305,6 +308,8 @@ impl<'c> FirstStart<'c> {
             awaited_since,
             ..
         } = pending;
+        self.claimant = session.slot_claimant(&self.config.source.slot).await?;
+
         let extent = SnapshotExtent::select(self.config.source.snapshot, awaited_since);
         if let Some(held) = held {
             self.holding_slot.end_loss(&*session).await?;

@@ -189,8 +189,14 @@ impl WalPreflight<'_, '_> {
     ) -> Result<Survey, SourceError> {
         let config = self.config;
         let store = self.gaps.store();
-        let (facts, is_claimed) =
-            inspect_and_claim(database, config, self.monitor, self.status).await?;
+        let (facts, is_claimed) = inspect_and_claim(
+            database,
+            config,
+            self.monitor,
+            self.first_start.claimant,
+            self.status,
+        )
+        .await?;
         let state = store.refresh_for_start(database, &facts.stream).await?;
 
         // A standby must judge a missing slot like the instance that was reading it.
@@ -404,11 +410,13 @@ fn refusal(findings: &[Finding]) -> Failure {
 }
 
 /// Returns the server's state, and whether the session has claimed the slot because it may have to
-/// be created or replaced. Stands by while another instance is creating it.
+/// be created or replaced. Stands by while another instance is creating it. `last_claimant` is the server
+/// process of this instance's last snapshot, which may not have noticed the end of its connection.
 async fn inspect_and_claim(
     database: &dyn SlotSession,
     config: &PostgresSettings,
     monitor: &ServerMonitor,
+    last_claimant: Option<i32>,
     status: &ops::ConnectorStatus,
 ) -> Result<(Facts, bool), SourceError> {
     let options = &config.source;
@@ -439,6 +447,15 @@ async fn inspect_and_claim(
             // The previous holder of the claim may have created everything.
             Ok(()) => return Ok((database.facts(options).await?, true)),
             Err(SourceError::NotYet(reason)) if facts.stream.slot.is_none() && !is_recovering => {
+                if last_claimant.is_some()
+                    && database.slot_claimant(&options.slot).await? == last_claimant
+                {
+                    return Err(SourceError::NotYet(format!(
+                        "this instance's previous connection still has the claim on replication slot {}; waiting \
+                         for the server to detect that it is dead",
+                        options.slot
+                    )));
+                }
                 let wait = stand_by_during_first_start(database, monitor, config, &reason, status);
                 Box::pin(wait).await?;
             }

@@ -80,7 +80,13 @@ impl InitialSnapshot<'_> {
 
         status.set_snapshot_running(true);
         let activity = ScanActivity::default();
-        let send = self.send_rows(&*reader, lsn, delivery, translator, &activity);
+        let send = self.send_rows(
+            &*reader,
+            (lsn, first_start.claimant),
+            delivery,
+            translator,
+            &activity,
+        );
         let outcome = Box::pin(send).await;
         status.set_snapshot_running(false);
         *sent_rows = activity.rows_acknowledged();
@@ -182,7 +188,7 @@ impl InitialSnapshot<'_> {
     async fn send_rows(
         &mut self,
         reader: &dyn SlotReader,
-        position: Lsn,
+        (position, claimant): (Lsn, Option<i32>),
         delivery: &mut Delivery,
         translator: &mut EventTranslator,
         activity: &ScanActivity,
@@ -196,7 +202,6 @@ impl InitialSnapshot<'_> {
                 .connect(source, Some(&self.prepared.server))
                 .await?;
             let stream = self.inspect_outboxes(&*observer).await?;
-            let claimant = session.slot_claimant(&source.slot).await?;
 
             let mut initial = None;
             if let Some(first) = stream
@@ -215,9 +220,9 @@ impl InitialSnapshot<'_> {
 
             let outboxes = select_rows(config, &stream, session, self.since).await?;
             let rows = StoredRows::open(config, reader, outboxes, self.space_limit).await?;
-            Ok::<_, Failure>((observer, claimant, initial, rows))
+            Ok::<_, Failure>((observer, initial, rows))
         });
-        let (observer, claimant, initial, rows) = tokio::select! {
+        let (observer, initial, rows) = tokio::select! {
             biased;
             opened = status.alive_during(open) => opened?,
             () = self.stop.requested() => return Err(Failure::Overdue),

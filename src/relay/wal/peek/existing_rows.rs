@@ -71,34 +71,45 @@ struct RowPreview {
 }
 
 impl RowPreview {
+    /// Opens a range without keeping its table locked, because the output may wait for a person.
+    async fn open_range(
+        &self,
+        rows: &OutboxRows<'_>,
+        skipped: usize,
+        limit: usize,
+    ) -> Result<(), Failure> {
+        let open = self
+            .reader
+            .open_range(&rows.table, &rows.selection, skipped, limit);
+        open.await?;
+        Ok(self.reader.release_table_locks().await?)
+    }
+
     async fn visit_table(
         &mut self,
-        OutboxRows {
-            table, selection, ..
-        }: &OutboxRows<'_>,
+        rows: &OutboxRows<'_>,
         visit: &mut PeekVisitor<'_>,
     ) -> Result<ControlFlow<()>, Failure> {
+        let table = &rows.table;
         self.translator
             .register_relation(&table.relation, &table.facts)?;
         let mut fetch_size = FetchSize::default();
         let mut visited = 0;
         let mut end = FIRST_RANGE;
-        self.reader.open_range(table, selection, 0, end).await?;
+        self.open_range(rows, 0, end).await?;
 
         loop {
-            let rows = self.reader.fetch(&mut fetch_size).await?;
-            if rows.is_empty() {
+            let batch = self.reader.fetch(&mut fetch_size).await?;
+            if batch.is_empty() {
                 self.reader.close().await?;
                 if visited < end {
                     return Ok(ControlFlow::Continue(()));
                 }
                 end = end.saturating_mul(RANGE_GROWTH);
-                self.reader
-                    .open_range(table, selection, visited, end - visited)
-                    .await?;
+                self.open_range(rows, visited, end - visited).await?;
             }
 
-            for row in &rows {
+            for row in &batch {
                 let event = event_from_row(table.relation.id, row)?;
                 let location = EventLocation::Snapshot;
                 let record =
