@@ -34,7 +34,7 @@ const MODE: &str = "ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL tcp_use
 /// snapshot.
 pub struct RowReader {
     session: Database,
-    /// The rest of a `FETCH` that exceeded the byte limit. The server waits until it is read.
+    /// A `FETCH` that is ahead, or the rest of one that exceeded the byte limit. The server waits until it is read.
     unread_rows: Mutex<Option<TextRows>>,
     has_open_scan: AtomicBool,
     /// Whether the transaction has ended, so that a pooler can use the backend for other clients.
@@ -215,10 +215,7 @@ impl RowReader {
             let is_resumed = unread_rows.is_some();
             let mut rows = match unread_rows.take() {
                 Some(rows) => rows,
-                None => {
-                    let fetch = format!("FETCH {} FROM {}", fetch_size.rows(), self.cursor.lock());
-                    self.session.stream_text_rows(OPERATION, &fetch).await?
-                }
+                None => self.request_rows(fetch_size).await?,
             };
             while let Some(row) = rows.try_next().await? {
                 let row = StoredRow::new(row).detach();
@@ -232,9 +229,19 @@ impl RowReader {
             // The end of an earlier `FETCH` is not the end of the table.
             if !batch.is_empty() || !is_resumed {
                 fetch_size.learn(batch.iter());
+                if self.series() != Series::None && unread_rows.is_none() && !batch.is_empty() {
+                    // The server produces the next rows while these are sent. They wait in the socket.
+                    *unread_rows = Some(self.request_rows(fetch_size).await?);
+                    tokio::task::yield_now().await;
+                }
                 return Ok(batch);
             }
         }
+    }
+
+    async fn request_rows(&self, fetch_size: &FetchSize) -> Result<TextRows, SourceError> {
+        let fetch = format!("FETCH {} FROM {}", fetch_size.rows(), self.cursor.lock());
+        self.session.stream_text_rows(OPERATION, &fetch).await
     }
 
     /// Closes the current scan.
