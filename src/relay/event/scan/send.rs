@@ -8,6 +8,7 @@ use tokio::time::sleep;
 use super::markers::SnapshotMarkers;
 use super::{RowScan, ScannedRow};
 use crate::clock;
+use crate::config::DeliveryOptions;
 use crate::model::{Begin, Blocker, ErrorClass, Lsn, Problem, RelationId, UnsentReason};
 use crate::ops::SkippedRow;
 use crate::relay::backoff::Backoff;
@@ -117,12 +118,8 @@ impl<'s, 'c, 'r> ScanSender<'s, 'c, 'r> {
 
         loop {
             rows.limits = self.sender.delivery.limits();
-            // The ack window bounds the records, but not their rows, which can be far larger. Rows
-            // and records together get half the limit, because the driver also reads rows ahead.
-            let max_bytes = rows.limits.max_queue_bytes / 4;
-
             let outcome = match self.next(&mut rows).await? {
-                Some(row) if !self.has_capacity(&row, max_bytes) => {
+                Some(row) if !self.has_capacity(&row, rows.limits) => {
                     self.retry_queue.push_front(row);
                     self.wait().await
                 }
@@ -166,8 +163,14 @@ impl<'s, 'c, 'r> ScanSender<'s, 'c, 'r> {
         self.sender.delivery.commit(Checkpoint::None)
     }
 
-    fn has_capacity(&self, row: &ScannedRow, max_bytes: usize) -> bool {
-        self.in_flight.is_empty() || self.in_flight_bytes + row.row.size() <= max_bytes
+    /// The ack window bounds the records, but not their rows, which are kept beside them and can be far
+    /// larger. Both therefore get only a part of its limits, also because the driver reads rows ahead.
+    fn has_capacity(&self, row: &ScannedRow, limits: DeliveryOptions) -> bool {
+        const MIN_ROWS: usize = 1024;
+
+        let has_place = self.in_flight.len() < (limits.max_queue_size / 3).max(MIN_ROWS);
+        let has_bytes = self.in_flight_bytes + row.row.size() <= limits.max_queue_bytes / 4;
+        self.in_flight.is_empty() || (has_place && has_bytes)
     }
 
     /// Returns the next row to send, which is one that must be retried if there is any.
