@@ -57,6 +57,7 @@ const FUNCTIONS: &[(&str, Option<i16>, Need)] = &[
         None,
         Need::FirstStartWithSnapshot,
     ),
+    ("pg_partition_tree", None, Need::FirstStartWithSnapshot),
     ("pg_relation_filenode", None, Need::FirstStartWithSnapshot),
     ("pg_relation_size", None, Need::FirstStartWithSnapshot),
     (
@@ -76,6 +77,7 @@ const FUNCTIONS: &[(&str, Option<i16>, Need)] = &[
     ),
     ("pg_logical_slot_get_binary_changes", None, Need::Occasional),
     ("pg_replication_slot_advance", None, Need::Occasional),
+    ("pg_xact_commit_timestamp", None, Need::Occasional),
 ];
 
 /// Needs no other inspection, because a missing privilege can make that fail too.
