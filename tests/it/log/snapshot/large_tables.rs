@@ -34,7 +34,8 @@ async fn block_snapshot(speedup: &str) -> (TestDatabase, Setup, Outboxd) {
     let mut setup = setup(&database);
     setup.set("table.include.list", "public.outbox,public.second");
     setup.use_small_limits();
-    setup.set(TIMER_SPEEDUP_VAR, speedup);
+    let timers = (TIMER_SPEEDUP_VAR.to_owned(), speedup.to_owned());
+    setup.environment.push(timers);
     let outboxd = setup.spawn();
     wait_for_bad_row(&setup, &outboxd).await;
     assert_eq!(counts(&database).len(), 10);
