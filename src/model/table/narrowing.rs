@@ -119,7 +119,7 @@ impl SnapshotNarrowing {
                     MappingOptions::SNAPSHOT_FILTER
                 );
             }
-            ..=MAX_LISTED_NAMES => format!("set `table.include.list={}`", included.join(",")),
+            1..=MAX_LISTED_NAMES => format!("set `table.include.list={}`", included.join(",")),
             _ => "reduce table.include.list to the tables that it matches".to_owned(),
         };
         format!(

@@ -145,7 +145,7 @@ impl<'c> Bookmark<'c> {
         if (!record.has_position || record.has_unfinished_start)
             && let Some(start) = DueStart::find(&database, &survey).await?
         {
-            return Ok(Self::of_first_start(start, config, database, end).await);
+            return Ok(Box::pin(Self::of_first_start(start, config, database, end)).await);
         }
 
         if survey.situation.may_have_waiting_events() {
