@@ -98,7 +98,7 @@ impl Backfiller<'_> {
         stored.gaps.recall_skips(self.status);
         let known = stored.gaps.known_tables().cloned().unwrap_or_default();
         let gaps = stored.gaps.open.iter();
-        for gap in gaps.filter(|gap| gap.has_backfill(BackfillState::Pending)) {
+        for gap in gaps.filter(|gap| gap.awaits_backfill()) {
             // The original snapshot is gone, so rows that are also in the stream become duplicates.
             let reader = self.connect().await?.begin_reading(None).await?;
             self.complete(gap, &stream, &known, reader, health).await?;
@@ -180,7 +180,7 @@ impl Backfiller<'_> {
             list_names(added.iter().map(|table| &table.name)),
             self.config.source.publication
         );
-        match gap.has_backfill(BackfillState::Pending) {
+        match gap.awaits_backfill() {
             true => self.complete(&gap, stream, known, reader, health).await,
             false => Ok(()),
         }

@@ -1,5 +1,6 @@
 //! What a first start that is due or unfinished will deliver, for the commands that list pending events.
 
+use super::snapshot::selection::own_conditions;
 use super::survey::Survey;
 use crate::config::PostgresSettings;
 use crate::model::Xid;
@@ -55,13 +56,6 @@ impl DueStart {
 impl DueSnapshot {
     /// Returns the conditions that leave out some of the published rows.
     pub(crate) fn conditions(self, config: &PostgresSettings) -> Vec<RowCondition> {
-        let filter = config
-            .capture
-            .snapshot_filter
-            .iter()
-            .map(RowCondition::from);
-        filter
-            .chain(self.since.map(RowCondition::SinceTransaction))
-            .collect()
+        own_conditions(config, self.since)
     }
 }

@@ -64,7 +64,7 @@ impl ChangeRelay<'_> {
         stop: &Stop,
     ) -> Result<(), Failure> {
         let mut gaps = self.writer.ledger.gaps().open;
-        gaps.retain(|gap| gap.has_backfill(BackfillState::Pending));
+        gaps.retain(Gap::awaits_backfill);
 
         for gap in &gaps {
             let outboxes = preflight

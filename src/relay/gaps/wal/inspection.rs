@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use super::{Exclusion, Gaps, Stored};
 use crate::model::{IgnoreReason, Lsn, Operations, RelationId, TableKind, TableName};
-use crate::relay::gaps::ledger::{BackfillState, Gap, KnownTables};
+use crate::relay::gaps::ledger::{Gap, KnownTables};
 use crate::source::postgres::{CapturedTable, OutboxFacts, SourceOptions, StreamFacts};
 
 impl Gaps {
@@ -18,8 +18,7 @@ impl Gaps {
         let has_slot = stream.slot.as_ref().is_some_and(|slot| !slot.is_lost());
         *self.0.retains_wal.lock() = Some(has_slot);
         let stored = &stored.gaps;
-        let is_pending = |gap: &Gap| gap.has_backfill(BackfillState::Pending);
-        let has_pending = stored.open.iter().any(is_pending);
+        let has_pending = stored.open.iter().any(Gap::awaits_backfill);
         if has_pending || excluded.iter().any(|it| it.is_publishable) {
             self.0.needs_backfill.store(true, Ordering::Relaxed);
         }
@@ -110,8 +109,7 @@ impl Gaps {
 
     /// Returns whether, at the last check, rows had to be sent before the stream is read.
     pub(in crate::relay) fn has_pending_backfill(&self) -> bool {
-        let is_pending = |gap: &Gap| gap.has_backfill(BackfillState::Pending);
-        self.tracker().gaps().any(is_pending)
+        self.tracker().gaps().any(Gap::awaits_backfill)
     }
 
     /// Returns the outboxes that the last inspection found ready to be published.

@@ -18,6 +18,16 @@ pub(in crate::relay::wal) fn sort_outboxes(
     }
 }
 
+/// Returns the conditions by which a snapshot leaves out some of the published rows.
+pub(in crate::relay::wal) fn own_conditions(
+    config: &PostgresSettings,
+    since: Option<Xid>,
+) -> Vec<RowCondition> {
+    let filter = config.capture.snapshot_filter.as_ref().map(Into::into);
+    let since = since.map(RowCondition::SinceTransaction);
+    filter.into_iter().chain(since).collect()
+}
+
 /// Returns the rows of the outboxes that may have any, in no order yet. `since` is the oldest transaction
 /// whose rows are sent, if `snapshot.mode=no_data` leaves out the others.
 pub(in crate::relay::wal) async fn select_rows<'o>(
@@ -28,17 +38,14 @@ pub(in crate::relay::wal) async fn select_rows<'o>(
 ) -> Result<Vec<OutboxRows<'o>>, SourceError> {
     let publication = stream.publication.as_ref();
     let select = |outbox| {
-        let conditions = [
-            // The snapshot must not send a row that the publication would filter out (rule R16).
-            publication.and_then(|publication| publication.row_filter(outbox)),
-            config.capture.snapshot_filter.as_ref().map(Into::into),
-            since.map(RowCondition::SinceTransaction),
-        ];
+        // The snapshot must not send a row that the publication would filter out (rule R16).
+        let published = publication.and_then(|publication| publication.row_filter(outbox));
+        let conditions = published.into_iter().chain(own_conditions(config, since));
         OutboxRows {
             outbox,
             table: to_table(config, outbox, stream),
             selection: RowSelection {
-                conditions: conditions.into_iter().flatten().collect(),
+                conditions: conditions.collect(),
                 order_by: Vec::new(),
             },
         }
