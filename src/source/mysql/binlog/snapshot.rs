@@ -6,7 +6,7 @@
 //!
 //! A scan by the table's key takes short statements. Any other order comes from a cursor, because
 //! such statements would miss a row whose sort key changes, and could each take a pass over the table.
-//! A table that is too large for a cursor is read in such statements if its order is indexed and stable.
+//! A table that is too large for a cursor therefore gives up its order, even if that has an index.
 
 mod commits;
 mod survey;
@@ -31,7 +31,7 @@ use crate::source::mysql::options::MySqlOptions;
 use crate::source::mysql::stored_tables::{RowReader, SnapshotReader};
 use crate::source::table::{FetchSize, RowSelection, RowVisitor, StoredRow, Table, TableReader};
 use commits::CommitWait;
-use survey::{Keys, Survey};
+use survey::Survey;
 
 /// Both sessions compare `TIMESTAMP` values in a zone in which no hour occurs twice. Each is idle
 /// while the other works, or the broker is slow.
@@ -158,47 +158,29 @@ impl<S: Survey> TableSnapshot<S> {
 
     async fn open_scan(&self, table: &Table, selection: &RowSelection) -> Result<()> {
         let order = &selection.order_by;
-        let Keys {
-            unique: key,
-            indexes,
-        } = self.survey.read_keys(table.name()).await?;
+        let key = self.survey.read_key(table.name()).await?;
 
         let is_key_order = key.as_deref().unwrap_or_default().starts_with(order);
-        let mut paged_order = None;
         if !is_key_order {
             let Some(obstacle) = self.try_cursor(table, selection).await? else {
                 return Ok(());
             };
-
-            let is_indexed = indexes.iter().any(|index| index.first() == order.first());
-            let is_pageable = |name: &&String| is_indexed && self.is_stable(table, name);
-            paged_order = order.first().filter(is_pageable).map(String::as_str);
-            if paged_order.is_none() {
-                tracing::warn!(
-                    "The snapshot cannot sort the rows of {} by {}, so it may send events with the same key in \
-                     another order: {obstacle}.",
-                    table.name(),
-                    order.join(", ")
-                );
-            }
+            tracing::warn!(
+                "The snapshot cannot sort the rows of {} by {}, so it may send events with the same key in \
+                 another order: {obstacle}.",
+                table.name(),
+                order.join(", ")
+            );
         }
 
         let mut selection = selection.clone();
-        selection.order_by = match (paged_order, key) {
-            (Some(_), _) => order.clone(),
-            (None, Some(_)) => Vec::new(),
+        selection.order_by = match key {
+            Some(_) => Vec::new(),
             // The reader then identifies the rows by the last sort column.
-            (None, None) => Vec::from_iter(order.last().cloned()),
+            None => Vec::from_iter(order.last().cloned()),
         };
-        let limit = self.survey.limit_scan(table.name(), paged_order).await?;
+        let limit = self.survey.limit_scan(table.name()).await?;
         self.reader.open_pages(table, &selection, limit).await
-    }
-
-    /// Returns whether an update leaves the column alone, unless it names it.
-    fn is_stable(&self, table: &Table, column: &str) -> bool {
-        let definition = self.definitions.get(&table.relation.id);
-        let column = definition.and_then(|definition| definition.column(column));
-        column.is_some_and(|column| !column.has_on_update)
     }
 
     /// Opens the scan with a cursor, or returns why the server cannot afford one.
@@ -209,8 +191,8 @@ impl<S: Survey> TableSnapshot<S> {
         let max_rows = scale_limit(MAX_SORTED_ROWS);
         if !self.is_order_configured && self.reader.may_exceed(table, selection, max_rows).await? {
             return Ok(Some(format!(
-                "it may have more than {max_rows} rows to send; create an index on that column, or have the server \
-                 sort them in its temporary space anyway with outboxd.snapshot.order.by={order}"
+                "it may have more than {max_rows} rows to send; to have the server sort them in its \
+                 temporary space anyway, stop outboxd and set outboxd.snapshot.order.by={order}"
             )));
         }
 

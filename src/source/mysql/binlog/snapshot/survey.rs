@@ -25,19 +25,15 @@ pub(super) trait Survey: Send + Sync {
     /// Returns a table's current definition, or `None` if it does not exist.
     async fn describe(&self, table: &TableName) -> Result<Option<TableDefinition>>;
 
-    /// Returns the orders in which a table can be read without sorting.
-    async fn read_keys(&self, table: &TableName) -> Result<Keys>;
+    /// Returns the columns of the index that identifies each row, if there is one.
+    async fn read_key(&self, table: &TableName) -> Result<Option<Vec<String>>>;
 
     /// Detects the order of a table's rows.
     async fn row_order(&self, table: &Table) -> changes::Result<Option<OrderColumns>>;
 
-    /// Returns a condition that excludes exactly the rows after the one that is now the last, by
-    /// this column or else by the table's key. Returns `None` if there is neither.
-    async fn limit_scan(
-        &self,
-        table: &TableName,
-        order: Option<&str>,
-    ) -> Result<Option<RowCondition>>;
+    /// Returns a condition that excludes exactly the rows after the one that is now the last by the
+    /// table's key. Returns `None` if the table has no key.
+    async fn limit_scan(&self, table: &TableName) -> Result<Option<RowCondition>>;
 
     /// Returns an extent that includes every row that the table has now.
     async fn read_extent(&self, table: &TableName) -> Result<Self::Extent>;
@@ -61,14 +57,6 @@ pub(super) trait Survey: Send + Sync {
     ) -> Result<()>;
 }
 
-/// The columns of a table's indexes.
-#[derive(Clone, Default)]
-pub(super) struct Keys {
-    /// The index that identifies each row, if there is one.
-    pub(super) unique: Option<Vec<String>>,
-    pub(super) indexes: Vec<Vec<String>>,
-}
-
 pub(super) struct TableExtent {
     /// The table, with the hint for its key.
     source: String,
@@ -84,13 +72,10 @@ impl Survey for Connection {
         catalog::describe(self, table).await
     }
 
-    async fn read_keys(&self, table: &TableName) -> Result<Keys> {
+    async fn read_key(&self, table: &TableName) -> Result<Option<Vec<String>>> {
         let layout = Layout::load(self, table).await?;
-        let columns = |index: &Index| index.columns.clone();
-        Ok(Keys {
-            unique: find_key(&layout.definition, &layout.indexes).map(columns),
-            indexes: layout.indexes.iter().map(columns).collect(),
-        })
+        let key = find_key(&layout.definition, &layout.indexes);
+        Ok(key.map(|index| index.columns.clone()))
     }
 
     async fn row_order(&self, table: &Table) -> changes::Result<Option<OrderColumns>> {
@@ -99,18 +84,13 @@ impl Survey for Connection {
         row_order(self, table, key).await
     }
 
-    async fn limit_scan(
-        &self,
-        table: &TableName,
-        order: Option<&str>,
-    ) -> Result<Option<RowCondition>> {
+    async fn limit_scan(&self, table: &TableName) -> Result<Option<RowCondition>> {
         let layout = Layout::load(self, table).await?;
-        let key = match (order, find_key(&layout.definition, &layout.indexes)) {
-            (Some(column), _) => SortKey::new(&layout, &[column], true)?,
-            (None, Some(index)) => sort_key(&layout, index)?,
-            (None, None) => return Ok(None),
+        let Some(index) = find_key(&layout.definition, &layout.indexes) else {
+            return Ok(None);
         };
 
+        let key = sort_key(&layout, index)?;
         let condition = match last_values(self, &quote_table(table), &key).await? {
             Some(last) => format!("{} IS NOT TRUE", key.follows(&last, false)),
             None => "FALSE".to_owned(),

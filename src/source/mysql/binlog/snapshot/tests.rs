@@ -26,7 +26,7 @@ struct State {
     uncommitted: Option<usize>,
     /// The error with which each statement on the rows fails.
     error: Option<u16>,
-    keys: Keys,
+    key: Option<Vec<String>>,
     count: usize,
     /// The error with which a cursor is refused.
     refusal: Option<u16>,
@@ -59,17 +59,17 @@ impl Survey for Model {
         Ok(self.0.lock().definition.clone())
     }
 
-    async fn read_keys(&self, _: &TableName) -> Reply<Keys> {
-        Ok(self.0.lock().keys.clone())
+    async fn read_key(&self, _: &TableName) -> Reply<Option<Vec<String>>> {
+        Ok(self.0.lock().key.clone())
     }
 
     async fn row_order(&self, _: &Table) -> Result<Option<OrderColumns>> {
         unreachable!()
     }
 
-    async fn limit_scan(&self, _: &TableName, _: Option<&str>) -> Reply<Option<RowCondition>> {
+    async fn limit_scan(&self, _: &TableName) -> Reply<Option<RowCondition>> {
         let limit = RowCondition::any_of([format!("id <= {ROWS}")].into_iter());
-        Ok(self.0.lock().keys.unique.as_ref().map(|_| limit))
+        Ok(self.0.lock().key.as_ref().map(|_| limit))
     }
 
     async fn read_extent(&self, _: &TableName) -> Reply<()> {
@@ -209,7 +209,7 @@ fn open_scan(
     change: impl FnOnce(&mut State),
 ) -> std::result::Result<String, bool> {
     let (model, mut snapshot, outbox, mut selection) = start(define("id time"));
-    model.0.lock().keys.unique = Some(names("id"));
+    model.0.lock().key = Some(names("id"));
     change(&mut model.0.lock());
     snapshot.is_order_configured = is_order_configured;
     selection.order_by = names(order);
@@ -231,41 +231,16 @@ fn only_the_key_is_read_in_pages() {
 }
 
 #[test]
-fn large_table_is_sorted_only_by_an_index_or_on_request() {
+fn large_table_is_sorted_only_on_request() {
     let max_rows = scale_limit(MAX_SORTED_ROWS);
-    for (count, index, is_configured, expected) in [
-        (max_rows, "id time", false, BY_TIME),
-        (max_rows + 1, "id time", false, BY_KEY),
-        (
-            max_rows + 1,
-            "time id",
-            false,
-            "pages by time to the last row",
-        ),
-        (max_rows + 1, "id time", true, BY_TIME),
+    for (count, is_configured, expected) in [
+        (max_rows, false, BY_TIME),
+        (max_rows + 1, false, BY_KEY),
+        (max_rows + 1, true, BY_TIME),
     ] {
-        let scan = open_scan("time", is_configured, |state| {
-            state.count = count;
-            state.keys.indexes = vec![names(index)];
-        });
-        assert_eq!(scan.unwrap(), expected, "{count} {index} {is_configured}");
+        let scan = open_scan("time", is_configured, |state| state.count = count);
+        assert_eq!(scan.unwrap(), expected, "{count} {is_configured}");
     }
-}
-
-#[test]
-fn large_table_is_not_paged_by_a_column_that_updates_change() {
-    let mut outbox = define("id time");
-    outbox.columns[1].has_on_update = true;
-    let (model, snapshot, outbox, mut selection) = start(outbox);
-    model.0.lock().count = usize::MAX;
-    model.0.lock().keys = Keys {
-        unique: Some(names("id")),
-        indexes: vec![names("time")],
-    };
-    selection.order_by = names("time");
-
-    block_on(snapshot.open(&outbox, &selection)).unwrap();
-    assert_eq!(model.0.lock().scan.as_deref(), Some(BY_KEY));
 }
 
 #[test]
@@ -278,7 +253,7 @@ fn refused_cursor_gives_up_only_an_order_that_nobody_chose() {
     ] {
         let scan = open_scan("time id", is_configured, |state| {
             state.refusal = Some(error);
-            state.keys.unique.take_if(|_| !has_key);
+            state.key.take_if(|_| !has_key);
         });
         assert_eq!(scan, expected.map(str::to_owned), "{error} {is_configured}");
     }
