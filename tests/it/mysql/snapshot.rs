@@ -124,6 +124,36 @@ async fn configured_order_and_filter_hold_while_the_sort_keys_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn table_that_is_too_large_to_sort_loses_no_row_whose_indexed_time_changes() {
+    /// More than the small limits allow to be sorted.
+    const ROWS: u64 = 8100;
+    let (kafka, proxy) = DedicatedKafka::borrow_behind_proxy().await;
+    let services = Services::without_postgres().with_kafka(&kafka);
+    let ddl = create_with_random_key("outbox", ", created_at datetime, KEY (created_at)");
+    let mut outbox = Outbox::with_services(&Server::shared(), &ddl, services).await;
+    outbox.setup.set("snapshot.mode", "initial");
+    outbox.setup.set("max.queue.size", "500");
+    outbox.setup.use_small_limits();
+    outbox.setup.use_kafka_proxy(&proxy);
+    outbox.execute(&insert_many(1, ROWS, 1)).await;
+    let times = "UPDATE outbox SET created_at = NOW() - INTERVAL id SECOND";
+    outbox.execute(times).await;
+
+    let mut outboxd = start_stalled(&outbox, &proxy).await;
+    let changes = "UPDATE outbox SET created_at = '2020-01-01' WHERE id % 100 = 0";
+    outbox.execute(changes).await;
+    proxy.set_fault(Fault::None);
+
+    outbox.wait_until_stored().await;
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    let delivered = BTreeSet::from_iter(outbox.delivered_ids());
+    assert_eq!(
+        Vec::from_iter((1..=ROWS).filter(|id| !delivered.contains(id))),
+        [0; 0]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn unordered_tables_share_a_warning_and_a_new_tenant_is_sorted_but_not_filtered() {
     let mut outbox = Outbox::new().await;
     let name = outbox.name.clone();
