@@ -140,7 +140,9 @@ pub use table::{
     ColumnFacts, Disposition, DispositionResolver, IgnoreReason, TableFacts, TableFilter,
     TableFilterError, TableKind, TableSelection, UnmatchedEntry,
 };
-pub(crate) use test_hooks::{client_address, scale_check_interval, scale_interval, scale_limit};
+pub(crate) use test_hooks::{
+    always_spreads, client_address, scale_check_interval, scale_interval, scale_limit,
+};
 pub(crate) use time_zone::{Zone, ZoneSetting};
 pub(crate) use trace_context::{
     DIAGNOSTIC_ID_HEADER, Propagation, TRACEPARENT_HEADER, TRACESTATE_HEADER, TraceContext,

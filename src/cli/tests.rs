@@ -103,6 +103,7 @@ fn help_lists_every_environment_variable() {
         "OUTBOXD_TEST_RARE_CHECKS",
         "OUTBOXD_TEST_STALLS",
         "OUTBOXD_TEST_LIMIT_DIVISOR",
+        "OUTBOXD_TEST_SPREAD",
         "OUTBOXD_TEST_LATE_AFTER",
         "OUTBOXD_TEST_REMOTE_CLIENTS",
         "OUTBOXD_TEST_UPDATE_SNAPSHOTS",

@@ -51,6 +51,12 @@ pub(super) fn delay_limit(limit: Duration) -> Duration {
     SECONDS.map_or(limit, Duration::from_secs)
 }
 
+/// Returns whether `OUTBOXD_TEST_SPREAD` is set, with which a Kafka producer adds its extra clients
+/// even if no requests queue.
+pub(crate) fn always_spreads() -> bool {
+    env_var("OUTBOXD_TEST_SPREAD").is_some()
+}
+
 /// Returns the address of an HTTP client. If `OUTBOXD_TEST_REMOTE_CLIENTS` is set, every client
 /// appears to be remote, so that tests do not need a second network interface.
 pub(crate) fn client_address(actual: IpAddr) -> IpAddr {

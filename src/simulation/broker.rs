@@ -79,6 +79,12 @@ pub(super) struct Broker {
     pub(super) clients: usize,
     /// The clients up to this number send nothing to partition 0.
     pub(super) last_stuck_client: usize,
+    /// The number of a client that sends nothing at all, or 0.
+    pub(super) stuck_client: usize,
+    /// The number of a client whose next request is a fatal error, or 0.
+    pub(super) failing_client: usize,
+    /// The partitions that every topic has gained.
+    pub(super) added_partitions: i32,
     /// The time that each request with Kafka's records takes, for no reason that a client can see.
     pub(super) hidden_delay: Option<Duration>,
     pub(super) down_until: Option<Instant>,

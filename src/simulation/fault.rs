@@ -52,6 +52,8 @@ faults! {
     DelayedAcknowledgement: Request,
     /// The broker refuses records that it would accept later.
     TransientRejection: Request,
+    /// The broker refuses the connections of a Kafka producer's extra clients.
+    RefusedConnection: Request,
     /// A database connection breaks before a message reaches the server.
     LostQuery: Request,
     /// It breaks after the server has acted.
@@ -69,6 +71,12 @@ faults! {
     Throttling: Incident,
     /// The Kafka clients that exist never again send to one partition, although a new one can.
     StuckProducer: Incident,
+    /// The newest of a Kafka producer's clients sends nothing more.
+    StuckClient: Incident,
+    /// It has a fatal error instead.
+    FailedClient: Incident,
+    /// Every topic gains a partition.
+    AddedPartition: Incident,
     /// The password changes in its file, and the broker accepts both the old and the new one.
     NewCredentials: Incident,
     MissingTopic: Incident,

@@ -33,6 +33,15 @@ impl Scenario {
             Fault::StoreOutage => self.broker.lock().offsets_down_until = Some(end),
             Fault::Throttling => self.broker.lock().throttled_until = Some(end),
             Fault::StuckProducer => return self.broker.lock().strand_clients(),
+            Fault::StuckClient => {
+                let broker = &mut *self.broker.lock();
+                return broker.stuck_client = broker.clients;
+            }
+            Fault::FailedClient => {
+                let broker = &mut *self.broker.lock();
+                return broker.failing_client = broker.clients;
+            }
+            Fault::AddedPartition => return self.broker.lock().added_partitions += 1,
             Fault::NewCredentials => {
                 let passwords = &mut self.broker.lock().passwords;
                 passwords.in_file += 1;

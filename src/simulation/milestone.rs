@@ -39,6 +39,10 @@ milestones! {
     MovedGap,
     /// A running instance has skipped its blocker on an operator's order.
     LiveSkip,
+    /// A Kafka client other than its producer's first has delivered a record.
+    ExtraClient,
+    /// A client has been given a record for a partition that it does not know yet.
+    UnknownPartition,
     /// The WAL loop has detected a backlog, and Kafka has received the records that it gathered.
     GatheredFromWal,
     /// The same for the change loop.

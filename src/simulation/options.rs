@@ -157,6 +157,8 @@ pub(super) struct Options {
     pub(super) max_bytes: usize,
     pub(super) has_uuids: bool,
     pub(super) partitions: u8,
+    /// The number of clients that a Kafka producer opens as soon as it can.
+    pub(super) max_clients: usize,
     /// The number of records in one request, and in one read of a change log.
     pub(super) batch_size: usize,
     /// The number of records at which the Kafka client's queue is full.
@@ -197,6 +199,7 @@ impl Options {
             max_bytes: 1 << 20,
             has_uuids: true,
             partitions: 3,
+            max_clients: 1,
             batch_size: 8,
             client_queue: 1000,
             reveals_size_limit: true,

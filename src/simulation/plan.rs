@@ -84,6 +84,7 @@ fn choose_options(rng: &mut Rng, seed: u64) -> Options {
         max_bytes: pick(rng, &[600, 2000, 1 << 20]),
         has_uuids,
         partitions: rng.u8(1..=4),
+        max_clients: if sink == Kafka && seed % 7 < 4 { 4 } else { 1 },
         batch_size: pick(rng, &[1, 3, 16]),
         client_queue: pick(rng, &[2, 1000, 1000]),
         reveals_size_limit: rng.bool(),
@@ -120,7 +121,12 @@ fn can_occur(fault: Fault, options: Options) -> bool {
             options.is_polled()
         }
         Fault::StalePosition | Fault::LostPosition => !options.is_polled(),
-        Fault::StuckProducer | Fault::NewCredentials => options.sink != Sink::Queued,
+        Fault::StuckProducer | Fault::NewCredentials | Fault::AddedPartition => {
+            options.sink != Sink::Queued
+        }
+        Fault::RefusedConnection | Fault::StuckClient | Fault::FailedClient => {
+            options.max_clients > 1
+        }
         Fault::StoreOutage => options.has_offsets_topic,
         Fault::NewOwner => options.has_second_store(),
         Fault::MissingBinding => options.sink == Sink::Queued && options.has_exchanges,
@@ -155,8 +161,8 @@ fn choose_faults(rng: &mut Rng, options: Options) -> BTreeSet<Fault> {
             _ if is_favoured => 0.6,
             // A new slot ends whatever the old one was in the middle of.
             Fault::NewSlotName | Fault::LostSlot => share / 4.0,
-            // These two take long to have an effect.
-            Fault::StuckProducer | Fault::NewCredentials => share / 4.0,
+            // These take long to have an effect.
+            Fault::StuckProducer | Fault::StuckClient | Fault::NewCredentials => share / 4.0,
             _ => share,
         };
         can_occur(*fault, options) && rng.f32() < probability
@@ -289,7 +295,7 @@ impl Plan {
                 Kind::Incident => {
                     let max_count = match fault {
                         Fault::RowUpdate | Fault::RowReset | Fault::RefusedWrite => 8,
-                        Fault::NewSlotName | Fault::StuckProducer => 1,
+                        Fault::NewSlotName | Fault::StuckProducer | Fault::StuckClient => 1,
                         _ => 3,
                     };
                     for _ in 0..rng.usize(1..=max_count) {

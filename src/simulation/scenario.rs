@@ -139,6 +139,8 @@ pub(super) fn harmless_faults(options: Options) -> Vec<Vec<Fault>> {
             BrokerOutage,
             Throttling,
             NewCredentials,
+            RefusedConnection,
+            AddedPartition,
         ]);
     }
     if options.source == Source::Wal && options.replicas == 1 {

@@ -22,6 +22,7 @@ mod restarts;
 mod restores;
 mod row_failures;
 mod script;
+mod several_clients;
 mod shutdown;
 mod stores;
 mod takeovers;

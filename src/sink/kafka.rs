@@ -1,7 +1,7 @@
 //! The Kafka sink, which is the only module that depends on rdkafka.
 //!
 //! `producer` decides when a record is passed to a `client`, which is `librdkafka` outside the
-//! simulation. `context` receives the client's callbacks.
+//! simulation. `spread` adds further clients, and `context` receives the callbacks of all.
 
 mod access;
 mod admin;
@@ -36,6 +36,8 @@ mod settings;
 #[cfg(test)]
 pub(crate) mod simulated;
 mod size;
+mod spread;
+mod statistics;
 mod status_topic;
 #[cfg(test)]
 mod tests;
@@ -66,6 +68,7 @@ pub(crate) use producer::OrderedProducer;
 pub use ranges::{SettingValidity, validate_setting};
 pub(crate) use replica_group::KafkaReplicaGroup;
 pub(crate) use settings::TRANSACTION_PROPERTIES;
+pub(crate) use spread::SpreadOptions;
 pub(crate) use status_topic::KafkaStatusTopic;
 
 type KafkaProducer = BaseProducer<DeliveryContext, OrderedPartitioner>;

@@ -37,6 +37,10 @@ pub(crate) trait SinkProducer: Send + Sync {
     /// any other error, no further records may be enqueued.
     fn enqueue(&mut self, sequence: Sequence, record: &Record<'_>) -> Result<(), SinkError>;
 
+    /// Sets the connector's current share of the memory for events, which also limits what the
+    /// producer may take for itself (rule R5).
+    fn set_memory_share(&mut self, _bytes: usize) {}
+
     /// Allows the sink to keep the following records until [`Self::send_gathered`] is called, so
     /// that it can send them in larger batches.
     fn gather(&mut self) {}

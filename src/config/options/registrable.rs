@@ -92,7 +92,7 @@ const ALLOWED: [(Section, &str); 6] = [
         "outboxd.source.mode outboxd.poll.* outboxd.cleanup.after outboxd.cosmos.events
          outboxd.cosmos.event.type outboxd.cosmos.payload outboxd.cosmos.published.at
          outboxd.cosmos.lease.container outboxd.message.* outboxd.tracing.* outboxd.sink.type
-         outboxd.topic.map outboxd.kafka.preset outboxd.kafka.partitioner
+         outboxd.topic.map outboxd.kafka.preset outboxd.kafka.partitioner outboxd.kafka.max.clients
          outboxd.rabbitmq.url outboxd.rabbitmq.username outboxd.rabbitmq.password
          outboxd.rabbitmq.exchange outboxd.rabbitmq.routing.key outboxd.rabbitmq.unroutable
          outboxd.rabbitmq.expiration outboxd.rabbitmq.priority outboxd.rabbitmq.reply.to

@@ -27,6 +27,7 @@ use crate::config::options;
 use crate::config::reload::ReloadableConfig;
 use crate::config::report::ConfigReport;
 use crate::model::{HostPort, Renewal, split_scheme};
+use crate::sink::kafka::SpreadOptions;
 use crate::sink::{KafkaOptions, SinkDriver};
 use crate::token::{AwsService, Provider, Tokens};
 use settings::client_settings;
@@ -164,6 +165,7 @@ fn client(reader: &mut ConfigReader<'_>, base: Option<KafkaOptions>) -> Option<R
     // Only the transactional producer has this setting.
     settings.remove(options::exactly_once::TIMEOUT);
     let partitioner = partitioner::property(reader, &mut settings);
+    let max_clients = max_clients(reader);
     let configured = settings.remove(BOOTSTRAP);
     let bootstrap_servers = match (configured, &base) {
         (Some(setting), _) => brokers(reader, setting.key, setting.text).map(strip_schemes),
@@ -211,6 +213,7 @@ fn client(reader: &mut ConfigReader<'_>, base: Option<KafkaOptions>) -> Option<R
     properties.extend(file_login?);
     properties.extend(translated?);
     properties.extend(partitioner?);
+    properties.extend(max_clients?);
     let endpoint_authorities = oauth::endpoint_authorities(reader, &properties);
     let tokens = oauth::provider(reader, &mut properties, tokens?)?;
     if tokens.is_none() && !is_event_hubs {
@@ -230,6 +233,16 @@ fn client(reader: &mut ConfigReader<'_>, base: Option<KafkaOptions>) -> Option<R
         endpoint_authorities,
         is_event_hubs,
     })
+}
+
+/// Returns the property that carries the limit on the producer's clients, if that is configured.
+fn max_clients(reader: &mut ConfigReader<'_>) -> Option<Option<(String, String)>> {
+    const OPTION: &str = SpreadOptions::MAX_CLIENTS;
+    let limit = reader.number(OPTION, 1..=32_u64)?;
+    let is_set = reader
+        .configured_value(OPTION)
+        .is_some_and(|text| !text.is_empty());
+    Some(is_set.then(|| (OPTION.to_owned(), limit.to_string())))
 }
 
 /// Returns whether a resolved sink's brokers are an Event Hubs namespace.

@@ -274,7 +274,8 @@ metrics! {
         }
     }
 
-    /// The client refreshes these metrics every 10 s. Those of a broker have the label `broker`.
+    /// These metrics are refreshed every 10 s. Those of a broker have the label `broker`. Of
+    /// [several clients](../sinks/kafka.md#several-clients), they show the sums, and the longest times.
     section "The Kafka client" {
         names {
             CLIENT_QUEUED_RECORDS = gauge("outboxd_client_queued_records", Unit::Count, "Records in the Kafka client that are waiting to be sent or acknowledged");

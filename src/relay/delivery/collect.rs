@@ -34,6 +34,9 @@ impl Delivery {
 
     /// Takes the reports that the window may see now.
     fn take_reports(&mut self) {
+        let producer = &mut self.connection.producer;
+        producer.set_memory_share(self.limits.max_queue_bytes);
+
         if self.connection.take_reports() {
             self.report_wait.reset();
             self.replacement.on_reports(&self.connection.taken_reports);

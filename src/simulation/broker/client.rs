@@ -3,22 +3,26 @@
 //! It looks up a topic before it assigns records to partitions. Each partition has up to two
 //! numbered batches in flight, which are repeated until they are answered. A missing topic fails
 //! only its own records, and any other refusal is fatal. Events appear only when it is polled.
+//! Each of a producer's clients learns of added partitions in its own time.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::{sleep, sleep_until};
 
 use super::kafka::{Batch, Probe};
 use super::meter::{HeldRecord, Meter};
 use super::transactions::Ticket;
-use super::{Broker, BrokerAccess, Refusal, SIZE_LIMIT};
+use super::{Broker, BrokerAccess, Refusal, SIZE_LIMIT, copy_record};
 use crate::simulation::fault::Fault;
+use crate::simulation::milestone::Milestone;
 use crate::simulation::world::World;
 use crate::sink::kafka::simulated::{
-    DeliveryContext, KafkaClient, KafkaRecord, Rejection, SampleError, read_record,
+    DeliveryContext, Demand, FIRST_CLIENT, KafkaClient, KafkaRecord, OpenedClients, RecordClient,
+    Rejection, SampleError, read_record,
 };
 use crate::sink::{DeliveryFailure, Reports, SinkProbe};
 
@@ -50,6 +54,8 @@ struct Lane {
 
 enum Event {
     Error(SampleError),
+    /// The statistics, with a topic's number of partitions.
+    PartitionCount(String, i32),
     /// The result for records of one partition, with their numbers.
     Reports(Partition, Vec<usize>, Result<(), SampleError>),
 }
@@ -67,7 +73,8 @@ impl Event {
 
 #[derive(Default)]
 pub(super) struct ClientState {
-    known_topics: BTreeSet<String>,
+    /// The number of partitions of each topic that has been found.
+    known_topics: BTreeMap<String, i32>,
     /// The records of each topic that is being looked up.
     unassigned: BTreeMap<String, Vec<Message>>,
     lanes: BTreeMap<Partition, Lane>,
@@ -102,7 +109,9 @@ pub(super) struct Client {
     pub(super) reports: Arc<Reports>,
     pub(super) state: Mutex<ClientState>,
     pub(super) meter: Meter,
-    context: DeliveryContext,
+    context: Arc<DeliveryContext>,
+    /// The place among its producer's clients, which share the context and the meter.
+    index: usize,
     /// Whether the client has the topics' size limit, and so rejects a larger record itself.
     checks_size: bool,
     /// The number of clients up to and including this one.
@@ -121,10 +130,52 @@ impl Client {
             access: access.clone(),
             state: Mutex::default(),
             meter: Meter::default(),
-            context: DeliveryContext::without_login(Arc::clone(&reports), fastrand::bool()),
+            context: Arc::new(DeliveryContext::without_login(
+                Arc::clone(&reports),
+                fastrand::bool(),
+            )),
+            index: FIRST_CLIENT,
             checks_size: access.world().options.reveals_size_limit && fastrand::bool(),
             reports,
         })
+    }
+
+    fn open_extra(&self, index: usize) -> Box<dyn RecordClient> {
+        let mut broker = self.access.broker();
+        broker.clients += 1;
+
+        Box::new(Arc::new(Self {
+            number: broker.clients,
+            access: self.access.clone(),
+            reports: Arc::clone(&self.reports),
+            state: Mutex::default(),
+            meter: self.meter.clone(),
+            context: Arc::clone(&self.context),
+            index,
+            ..*self
+        }))
+    }
+
+    /// Returns the number of partitions that every topic has now.
+    fn partition_count(&self) -> i32 {
+        i32::from(self.access.world().options.partitions) + self.access.broker().added_partitions
+    }
+
+    /// Sometimes notices added partitions, as a periodic refresh does.
+    fn refresh_topics(&self, state: &mut ClientState) {
+        let count = self.partition_count();
+        for (topic, known) in &mut state.known_topics {
+            if *known != count && fastrand::bool() {
+                *known = count;
+                let event = Event::PartitionCount(topic.clone(), count);
+                state
+                    .events
+                    .extend((self.index == FIRST_CLIENT).then_some(event));
+                self.access
+                    .world()
+                    .on_effect(&self.access.process, Fault::AddedPartition);
+            }
+        }
     }
 
     /// Assigns the waiting records of a topic once it is found, or else fails them.
@@ -138,7 +189,7 @@ impl Client {
         let state = &mut *self.state.lock();
         let messages = state.unassigned.remove(&topic).unwrap_or_default();
         if response == [Ok(())] {
-            state.known_topics.insert(topic);
+            state.known_topics.insert(topic, self.partition_count());
             for message in messages {
                 self.assign(state, message);
             }
@@ -159,7 +210,7 @@ impl Client {
     fn assign(self: &Arc<Self>, state: &mut ClientState, message: Message) {
         let record = &message.held.record;
         let key = (!record.key.is_empty()).then_some(&record.key[..]);
-        let count = self.access.world().options.partitions.into();
+        let count = state.known_topics[&record.topic];
         let select = || self.context.select_partition(&record.topic, key, count);
         let partition = (
             record.topic.clone(),
@@ -190,6 +241,13 @@ impl Client {
                 return;
             }
 
+            if self.access.broker().failing_client == self.number {
+                self.access
+                    .world()
+                    .on_effect(&self.access.process, Fault::FailedClient);
+                return self.on_response(&partition, &batches[0], Err(SampleError::Fatal));
+            }
+
             let sent = batches.clone();
             let request = move |broker: &mut Broker, world: &World| {
                 Vec::from_iter(sent.iter().map(|batch| broker.produce(world, batch)))
@@ -214,6 +272,13 @@ impl Client {
 
     fn is_stuck(&self, (_, partition): &Partition) -> bool {
         let broker = self.access.broker();
+        if broker.stuck_client == self.number {
+            self.access
+                .world()
+                .on_effect(&self.access.process, Fault::StuckClient);
+            return true;
+        }
+
         let is_stuck = (*partition == 0 && self.number <= broker.last_stuck_client)
             || !broker.passwords.accepts(self.password);
         if is_stuck {
@@ -260,6 +325,12 @@ impl Client {
                 self.access.world().on_effect(&self.access.process, fault);
             }
             state.last_acknowledged = messages[messages.len() - 1].opaque;
+        }
+
+        if outcome.is_ok() && self.index != FIRST_CLIENT {
+            self.access
+                .world()
+                .on_reached(&self.access.process, Milestone::ExtraClient);
         }
 
         let reports = Event::reports(partition, messages, outcome);
@@ -324,6 +395,80 @@ impl Client {
     }
 }
 
+impl RecordClient for Arc<Client> {
+    fn produce(&self, record: KafkaRecord<'_>) -> Result<(), Rejection> {
+        let state = &mut *self.state.lock();
+        // A position has no ID, and its size is not limited.
+        let is_event = read_record(&record, |outgoing| !copy_record(outgoing).id.is_empty());
+        let limited_value = record.payload.filter(|_| is_event);
+        if let Some(error) = self.find_objection(state, limited_value.map_or(0, <[u8]>::len)) {
+            return Err((error.to_record_error(), record.headers));
+        }
+
+        let world = self.access.world();
+        let count = state.known_topics.get(record.topic);
+        if count
+            .zip(record.partition)
+            .is_some_and(|(count, named)| named >= *count)
+        {
+            world.on_reached(&self.access.process, Milestone::UnknownPartition);
+            self.refresh_topics(state);
+            return Err((
+                SampleError::UnknownPartition.to_record_error(),
+                record.headers,
+            ));
+        }
+
+        let message = Message {
+            opaque: record.delivery_opaque,
+            partition: record.partition,
+            held: read_record(&record, |outgoing| self.meter.hold(world, outgoing)),
+        };
+        if state.known_topics.contains_key(record.topic) {
+            self.assign(state, message);
+            return Ok(());
+        }
+
+        let waiting = state.unassigned.entry(record.topic.to_owned()).or_default();
+        waiting.push(message);
+        if waiting.len() == 1 {
+            tokio::spawn(Arc::clone(self).look_up(record.topic.to_owned()));
+        }
+        Ok(())
+    }
+
+    fn poll(&self) {
+        let state = &mut *self.state.lock();
+        if self.index == FIRST_CLIENT {
+            self.refresh_topics(state);
+        }
+
+        match state.events.pop_front() {
+            None => {}
+            Some(Event::PartitionCount(topic, count)) => {
+                self.context.on_partition_count(&topic, count)
+            }
+            Some(Event::Error(error)) => self.context.on_error(error),
+            Some(Event::Reports((topic, partition), opaques, outcome)) => {
+                let offset = outcome.map(|()| 0).map_err(SampleError::to_record_error);
+                for opaque in opaques {
+                    let offset = offset.as_ref().copied();
+                    self.context.on_report(opaque, &topic, partition, offset);
+                }
+            }
+        }
+    }
+
+    fn purge(&self) {
+        self.state.lock().is_closed = true;
+    }
+
+    fn fatal_error(&self) -> Option<DeliveryFailure> {
+        let error = self.state.lock().fatal_error;
+        error.map(SampleError::to_producer_failure)
+    }
+}
+
 impl KafkaClient for Arc<Client> {
     const HAS_THREADS: bool = false;
 
@@ -340,56 +485,27 @@ impl KafkaClient for Arc<Client> {
         Some(0)
     }
 
-    fn produce(&self, record: KafkaRecord<'_>) -> Result<(), Rejection> {
-        let state = &mut *self.state.lock();
-        // Only a position names its partition, and its size is not limited.
-        let limited_value = record.payload.filter(|_| record.partition.is_none());
-        if let Some(error) = self.find_objection(state, limited_value.map_or(0, <[u8]>::len)) {
-            return Err((error.to_record_error(), record.headers));
-        }
-
-        let world = self.access.world();
-        let message = Message {
-            opaque: record.delivery_opaque,
-            partition: record.partition,
-            held: read_record(&record, |outgoing| self.meter.hold(world, outgoing)),
-        };
-        if state.known_topics.contains(record.topic) {
-            self.assign(state, message);
-            return Ok(());
-        }
-
-        let waiting = state.unassigned.entry(record.topic.to_owned()).or_default();
-        waiting.push(message);
-        if waiting.len() == 1 {
-            tokio::spawn(Arc::clone(self).look_up(record.topic.to_owned()));
-        }
-        Ok(())
-    }
-
-    fn poll(&self) {
-        match self.state.lock().events.pop_front() {
-            None => {}
-            Some(Event::Error(error)) => self.context.on_error(error),
-            Some(Event::Reports((topic, partition), opaques, outcome)) => {
-                let offset = outcome.map(|()| 0).map_err(SampleError::to_record_error);
-                for opaque in opaques {
-                    let offset = offset.as_ref().copied();
-                    self.context.on_report(opaque, &topic, partition, offset);
-                }
-            }
-        }
-    }
-
     fn request_missing_topics(&mut self) {}
 
-    fn purge(&self) {
-        self.state.lock().is_closed = true;
-    }
+    fn open_extra_clients(&self, demand: Demand) -> BoxFuture<'static, OpenedClients> {
+        let first = Arc::clone(self);
+        Box::pin(async move {
+            let access = &first.access;
+            let response = access.exchange(|_, _| ()).await;
+            if response.is_none()
+                || access
+                    .world()
+                    .hits(&access.process, Fault::RefusedConnection)
+            {
+                return Err("a connection has failed".to_owned());
+            }
 
-    fn fatal_error(&self) -> Option<DeliveryFailure> {
-        let error = self.state.lock().fatal_error;
-        error.map(SampleError::to_producer_failure)
+            // The process's limit on threads can leave fewer than were demanded.
+            let end = fastrand::usize(demand.clients + 1..=demand.limit);
+            Ok((demand.clients..end)
+                .map(|index| first.open_extra(index))
+                .collect())
+        })
     }
 
     async fn size_limit(&self, _: &str) -> Option<usize> {

@@ -10,7 +10,7 @@ use crate::model::{Record, Sequence};
 use crate::simulation::fault::Fault;
 use crate::simulation::milestone::Milestone;
 use crate::simulation::options::Source;
-use crate::sink::kafka::OrderedProducer;
+use crate::sink::kafka::{OrderedProducer, SpreadOptions};
 use crate::sink::{DeliveryFailure, Reports, SinkError, SinkProbe, SinkProducer};
 
 /// A producer that passes every call on.
@@ -18,7 +18,15 @@ pub(super) struct WatchedProducer(OrderedProducer<Arc<Client>>);
 
 impl WatchedProducer {
     pub(super) fn new(access: &BrokerAccess, reports: Arc<Reports>) -> Self {
-        Self(OrderedProducer::new(Client::new(access, reports), None))
+        let spread = SpreadOptions {
+            max_clients: access.world().options.max_clients,
+            is_eager: true,
+        };
+        Self(OrderedProducer::new(
+            Client::new(access, reports),
+            None,
+            spread,
+        ))
     }
 }
 
@@ -26,6 +34,10 @@ impl WatchedProducer {
 impl SinkProducer for WatchedProducer {
     fn enqueue(&mut self, sequence: Sequence, record: &Record<'_>) -> Result<(), SinkError> {
         self.0.enqueue(sequence, record)
+    }
+
+    fn set_memory_share(&mut self, bytes: usize) {
+        self.0.set_memory_share(bytes);
     }
 
     fn gather(&mut self) {

@@ -19,8 +19,8 @@ use crate::simulation::fault::Fault;
 use crate::simulation::options::SESSION_TIMEOUT;
 use crate::simulation::oracle::Record;
 use crate::simulation::world::World;
-use crate::sink::kafka::OrderedProducer;
 use crate::sink::kafka::simulated::SampleError;
+use crate::sink::kafka::{OrderedProducer, SpreadOptions};
 use crate::sink::{
     PositionTopic, Reports, SinkError, StoredValue, TransactionControl, TransactionEvidence,
     TransactionOptions, TransactionSetupError, TransactionalProducer, TransactionalSink,
@@ -145,7 +145,7 @@ impl TransactionalSink for BrokerAccess {
         reports: Arc<Reports>,
     ) -> Result<TransactionalProducer, SinkError> {
         let client = Client::new(self, reports);
-        let producer = OrderedProducer::new(Arc::clone(&client), None);
+        let producer = OrderedProducer::new(Arc::clone(&client), None, SpreadOptions::ONE_CLIENT);
         let control = Control {
             client,
             commit: None,

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
@@ -14,19 +14,20 @@ use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::ProducerContext;
-use rdkafka::statistics::{Topic, Window};
 use rdkafka::{ClientContext, Statistics};
 use tracing::Span;
 
 use super::access::KafkaAuth;
 use super::auto_create::CreationErrors;
 use super::oversized_batch::OversizedBatch;
-use super::partitions::OrderedPartitioner;
+use super::partitions::{FIRST_CLIENT, OrderedPartitioner};
+use super::spread::extra_client::ExtraProducer;
+use super::statistics::{LatestStatistics, partition_counts};
 use super::throttle::Throttles;
 use super::transactions::lookups;
 use super::trust::TrustedCertificates;
 use crate::clock;
-use crate::model::{BrokerStatistics, Cause, ClientStatistics, RateLimit, Sequence};
+use crate::model::{Cause, RateLimit, Sequence};
 use crate::sink::{DeliveryFailure, DeliveryReport, Reports, Silence};
 
 #[cfg(not(target_pointer_width = "64"))]
@@ -41,7 +42,7 @@ pub(super) fn from_opaque(opaque: usize) -> Sequence {
     Sequence(opaque as u64)
 }
 
-/// The producer context, which receives delivery reports and errors from librdkafka.
+/// The producer context, which receives the delivery reports and errors of all its clients.
 pub(crate) struct DeliveryContext {
     pub(super) partitions: OrderedPartitioner,
     /// Whether a missing topic may be created, by the brokers or with `topic.creation.*`.
@@ -49,6 +50,9 @@ pub(crate) struct DeliveryContext {
     pub(super) creation_errors: CreationErrors,
     pub(super) oversized_batch: OversizedBatch,
     pub(super) trusted: TrustedCertificates,
+    /// The clients besides the first, for the health check.
+    pub(super) extra_clients: Mutex<Vec<Weak<ExtraProducer>>>,
+    statistics: Mutex<LatestStatistics>,
     throttles: Mutex<Throttles>,
     throttle_log_limit: Mutex<RateLimit>,
     /// Whether a record was delivered since the latest statistics, which may thus miss a throttle.
@@ -98,6 +102,8 @@ impl DeliveryContext {
             creation_errors: CreationErrors::default(),
             oversized_batch: OversizedBatch::default(),
             trusted: TrustedCertificates::default(),
+            extra_clients: Mutex::default(),
+            statistics: Mutex::default(),
             throttles: Mutex::default(),
             throttle_log_limit: Mutex::default(),
             are_statistics_outdated: AtomicBool::default(),
@@ -152,6 +158,27 @@ impl DeliveryContext {
         Ok(())
     }
 
+    /// Takes the statistics of the client with this index.
+    pub(super) fn on_statistics(&self, client: usize, statistics: &Statistics) {
+        let now = Instant::now();
+        let mut throttles = self.throttles();
+        throttles.update(client, statistics, now);
+        if let Some(all) = self
+            .statistics
+            .lock()
+            .update(client, statistics, &throttles)
+        {
+            self.reports.set_statistics(all);
+        }
+
+        if let Some(throttle) = throttles.longest()
+            && self.throttle_log_limit.lock().check(now).is_some()
+        {
+            let _guard = self.span.enter();
+            tracing::info!("Delivery is slowed down: {throttle}.");
+        }
+    }
+
     pub(super) fn throttles(&self) -> MutexGuard<'_, Throttles> {
         self.throttles.lock()
     }
@@ -180,11 +207,19 @@ impl DeliveryContext {
             error.rdkafka_error_code(),
             Some(UnknownPartition | UnknownTopic | UnknownTopicOrPartition)
         );
-        if is_missing
-            && self.can_create_topics
-            && self.partitions.has_existed(topic, Some(partition))
-        {
-            return DeliveryFailure::from_deleted_topic(topic);
+        if is_missing && self.partitions.has_existed(topic, Some(partition)) {
+            if self.can_create_topics {
+                return DeliveryFailure::from_deleted_topic(topic);
+            }
+            // The event is not to blame for a partition that was chosen from an outdated count.
+            if error.rdkafka_error_code() == Some(UnknownPartition) {
+                let reason =
+                    format!("a client does not find partition {partition} of topic {topic}");
+                return DeliveryFailure::from_producer_error(
+                    RDKafkaErrorCode::Inconsistent,
+                    &reason,
+                );
+            }
         }
 
         let mut failure = DeliveryFailure::from_record_error(error, topic);
@@ -307,46 +342,6 @@ impl ProducerContext<OrderedPartitioner> for DeliveryContext {
     }
 }
 
-/// Extracts the relevant fields from librdkafka's statistics.
-fn convert_statistics(statistics: &Statistics, throttles: &Throttles) -> ClientStatistics {
-    let broker = |broker: &rdkafka::statistics::Broker| BrokerStatistics {
-        name: broker.name.clone(),
-        state: broker.state.clone(),
-        state_seconds: broker.stateage / 1_000_000,
-        waiting_requests: broker.outbuf_cnt,
-        unanswered_requests: broker.waitresp_cnt,
-        failed_requests: [broker.txerrs, broker.txretries, broker.req_timeouts],
-        connections: [
-            broker.connects.unwrap_or_default(),
-            broker.disconnects.unwrap_or_default(),
-        ],
-        round_trip_micros: broker.rtt.as_ref().map(|rtt| [rtt.avg, rtt.p99]),
-        throttled_millis: broker.throttle.as_ref().map(|_| {
-            let throttle = throttles.of_broker(broker.nodeid);
-            throttle.map_or(0, |throttle| throttle.millis)
-        }),
-    };
-    ClientStatistics {
-        at: statistics.time,
-        age_seconds: statistics.age / 1_000_000,
-        queued_records: statistics.msg_cnt,
-        queued_bytes: statistics.msg_size,
-        sent_records: statistics.txmsgs,
-        batch_records: window_mean(statistics, |topic| &topic.batchcnt),
-        batch_bytes: window_mean(statistics, |topic| &topic.batchsize),
-        cluster_id: None,
-        brokers: statistics.brokers.values().map(broker).collect(),
-    }
-}
-
-/// Returns the mean over the batches of all topics in the latest statistics window.
-fn window_mean(statistics: &Statistics, select_window: impl Fn(&Topic) -> &Window) -> Option<f64> {
-    let windows = || statistics.topics.values().map(&select_window);
-    let count: i64 = windows().map(|window| window.cnt).sum();
-    let sum: i64 = windows().map(|window| window.sum).sum();
-    (count > 0).then(|| sum as f64 / count as f64)
-}
-
 impl ClientContext for DeliveryContext {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
 
@@ -358,23 +353,15 @@ impl ClientContext for DeliveryContext {
     }
 
     fn stats(&self, statistics: Statistics) {
-        let now = Instant::now();
-        let mut throttles = self.throttles();
-        throttles.update(&statistics, now);
-        self.are_statistics_outdated.store(false, Ordering::Relaxed);
-
+        for (topic, count) in partition_counts(&statistics) {
+            self.partitions.compare_count(topic, count);
+        }
         let are_dropped = lookups::are_all_dropped(&statistics);
         self.are_lookups_dropped
             .store(are_dropped, Ordering::Relaxed);
-        self.reports
-            .set_statistics(convert_statistics(&statistics, &throttles));
 
-        if let Some(throttle) = throttles.longest()
-            && self.throttle_log_limit.lock().check(now).is_some()
-        {
-            let _guard = self.span.enter();
-            tracing::info!("Delivery is slowed down: {throttle}.");
-        }
+        self.on_statistics(FIRST_CLIENT, &statistics);
+        self.are_statistics_outdated.store(false, Ordering::Relaxed);
     }
 
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {

@@ -3,19 +3,22 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use rdkafka::config::FromClientConfigAndContext;
 use rdkafka::producer::{Producer, PurgeConfig};
 
 use super::access::KafkaClientSettings;
 use super::auto_create::AutoCreator;
-use super::client::{KafkaClient, KafkaRecord, Rejection};
+use super::client::{KafkaClient, KafkaRecord, RecordClient, Rejection};
 use super::context::DeliveryContext;
 use super::oversized_batch::OversizedBatch;
 use super::partitions::OrderedPartitioner;
 use super::producer::OrderedProducer;
+use super::spread::{Demand, OpenedClients, SpreadOptions, extra_client};
 use super::topics::TopicCache;
 use super::trust::TrustedCertificates;
 use super::{FixedPartition, KafkaOptions, KafkaProbe, KafkaProducer, settings};
+use crate::panics::describe_task_error;
 use crate::sink::{DeliveryFailure, Reports, SinkError, SinkProbe, TransactionOptions};
 
 /// The client for real brokers.
@@ -72,7 +75,12 @@ impl OrderedProducer<Librdkafka> {
             auto_creator,
             options: options.clone(),
         };
-        Ok(Self::new(client, options.placement.clone()))
+        let spread = match transactions {
+            // A transaction belongs to one client.
+            Some(_) => SpreadOptions::ONE_CLIENT,
+            None => settings::spread_options(options),
+        };
+        Ok(Self::new(client, options.placement.clone(), spread))
     }
 
     pub(crate) fn blocking_probe(&self) -> KafkaProbe {
@@ -83,6 +91,43 @@ impl OrderedProducer<Librdkafka> {
 impl Librdkafka {
     fn blocking_probe(&self) -> KafkaProbe {
         KafkaProbe::new(&self.producer, &self.context().reports, &self.settings)
+    }
+}
+
+/// Blocks until no other thread uses a client.
+pub(super) fn wait_for_last_owner<T>(client: &Arc<T>) {
+    /// Longer than the requests of any probe.
+    const TIMEOUT: Duration = Duration::from_secs(10);
+
+    let deadline = Instant::now() + TIMEOUT;
+    while Arc::strong_count(client) > 1 && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+impl RecordClient for Librdkafka {
+    fn produce(&self, record: KafkaRecord<'_>) -> Result<(), Rejection> {
+        let outcome = self.producer.send(record);
+        outcome.map_err(|(error, record)| (error, record.headers))
+    }
+
+    fn poll(&self) {
+        self.producer.poll(Duration::ZERO);
+    }
+
+    fn purge(&self) {
+        self.producer
+            .purge(PurgeConfig::default().queue().inflight());
+    }
+
+    fn wait_until_unused(&mut self) {
+        self.auto_creator = None;
+        wait_for_last_owner(&self.producer);
+    }
+
+    fn fatal_error(&self) -> Option<DeliveryFailure> {
+        let (code, reason) = self.producer.client().fatal_error()?;
+        Some(DeliveryFailure::from_producer_error(code, &reason))
     }
 }
 
@@ -105,40 +150,20 @@ impl KafkaClient for Librdkafka {
         }
     }
 
-    fn produce(&self, record: KafkaRecord<'_>) -> Result<(), Rejection> {
-        let outcome = self.producer.send(record);
-        outcome.map_err(|(error, record)| (error, record.headers))
-    }
-
-    fn poll(&self) {
-        self.producer.poll(Duration::ZERO);
-    }
-
     fn request_missing_topics(&mut self) {
         if let Some(auto_creator) = &mut self.auto_creator {
             auto_creator.poll(&self.producer, &self.settings);
         }
     }
 
-    fn purge(&self) {
-        self.producer
-            .purge(PurgeConfig::default().queue().inflight());
-    }
-
-    fn wait_until_unused(&mut self) {
-        /// Longer than the requests of any probe.
-        const TIMEOUT: Duration = Duration::from_secs(10);
-
-        self.auto_creator = None;
-        let deadline = Instant::now() + TIMEOUT;
-        while Arc::strong_count(&self.producer) > 1 && Instant::now() < deadline {
-            std::thread::sleep(Duration::from_millis(5));
-        }
-    }
-
-    fn fatal_error(&self) -> Option<DeliveryFailure> {
-        let (code, reason) = self.producer.client().fatal_error()?;
-        Some(DeliveryFailure::from_producer_error(code, &reason))
+    fn open_extra_clients(&self, demand: Demand) -> BoxFuture<'static, OpenedClients> {
+        let first = Arc::downgrade(&self.producer);
+        let config = self.settings.config.clone();
+        let open = move || extra_client::open(&first, &config, demand);
+        Box::pin(async move {
+            let outcome = tokio::task::spawn_blocking(open).await;
+            outcome.unwrap_or_else(|error| Err(describe_task_error(error)))
+        })
     }
 
     async fn size_limit(&self, topic: &str) -> Option<usize> {

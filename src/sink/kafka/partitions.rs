@@ -1,7 +1,8 @@
-//! Partition selection and admission control for the first record of each partition.
+//! The choice of each record's partition and client, and the admission of a partition's first record.
 //!
-//! A producer sends its first record to each partition on its own, because until then the broker
-//! would accept records that follow a gap (rule R3).
+//! A client sends its first record to each partition on its own, because until then the broker would
+//! accept records that follow a gap. A partition changes its client, and a topic its number of
+//! partitions, only while it has nothing in flight (rule R3).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,6 +12,9 @@ use rdkafka::producer::Partitioner;
 
 use crate::model;
 
+/// The client that every producer has. It looks up the topics, and sends a partition's very first record.
+pub(crate) const FIRST_CLIENT: usize = 0;
+
 /// Returns the partition that the Java client selects for `key`: the murmur2 hash
 /// (`org.apache.kafka.common.utils.Utils`) without its sign bit, modulo `partitions`.
 ///
@@ -19,7 +23,15 @@ pub fn partition_of(key: &[u8], partitions: u32) -> Option<u32> {
     model::Partitioner::Java.partition_of(key, partitions)
 }
 
-/// A partitioner that sends a producer's first record to each partition on its own (rule R3).
+/// Where an admitted record goes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Route {
+    pub(super) client: usize,
+    /// `None` if the number of partitions is unknown. The client then calls [`Partitioner::partition`].
+    pub(super) partition: Option<i32>,
+}
+
+/// A partitioner that sends a client's first record to each partition on its own (rule R3).
 ///
 /// A broker validates a producer's sequence numbers only after it has accepted one batch
 /// (`ProducerAppendInfo.checkSequence`; KAFKA-15591). If two batches were in flight to a partition
@@ -29,21 +41,51 @@ pub fn partition_of(key: &[u8], partitions: u32) -> Option<u32> {
 #[derive(Debug, Default)]
 pub(super) struct OrderedPartitioner {
     algorithm: model::Partitioner,
-    topics: Mutex<HashMap<String, TopicState>>,
+    state: Mutex<State>,
     /// Whether any topic may be unresolved. Atomic because it is checked on every poll.
     may_have_unresolved: AtomicBool,
 }
 
 #[derive(Debug, Default)]
+struct State {
+    topics: HashMap<String, TopicState>,
+    clients: Clients,
+}
+
+#[derive(Debug, Default)]
+struct Clients {
+    /// The number of clients besides the first.
+    extra: usize,
+    /// The client that was last given a partition.
+    latest: usize,
+    /// The number of partitions that have records in flight.
+    busy_partitions: usize,
+}
+
+#[derive(Debug, Default)]
 struct TopicState {
-    /// The number of partitions, once the client has the topic's metadata.
+    /// The number of partitions that the first client has reported, unless it is outdated.
     partition_count: Option<u32>,
     /// Whether an in-flight record is waiting for the partition count.
     is_awaiting_metadata: bool,
-    /// For each partition that was written to, whether its first record has been acknowledged.
-    first_record_acked: HashMap<i32, bool>,
+    /// The partitions that have been written to.
+    partitions: HashMap<i32, PartitionState>,
+    /// The partition that takes the records without a key, so that they form batches.
+    keyless_partition: Option<i32>,
     /// Whether any record has been acknowledged.
     has_delivered: bool,
+}
+
+#[derive(Debug, Default)]
+struct PartitionState {
+    client: usize,
+    /// The number of extra clients that were candidates when `client` was chosen.
+    extra_clients: usize,
+    in_flight: usize,
+    /// Whether the first record through `client` has been acknowledged.
+    is_open: bool,
+    /// Whether a record has been acknowledged, and no client has doubted the partition since.
+    is_known: bool,
 }
 
 impl OrderedPartitioner {
@@ -54,32 +96,37 @@ impl OrderedPartitioner {
         }
     }
 
-    /// Returns `true` if the record may be sent now. An admitted record must be either sent or
+    /// Returns the record's route if it may be sent now. An admitted record must be either sent or
     /// [withdrawn](Self::withdraw). If `partition` is `None`, the key determines the partition.
-    pub(super) fn admit(&self, topic: &str, partition: Option<i32>, key: Option<&[u8]>) -> bool {
-        let mut topics = self.topics();
+    pub(super) fn admit(
+        &self,
+        topic: &str,
+        partition: Option<i32>,
+        key: Option<&[u8]>,
+    ) -> Option<Route> {
+        let State { topics, clients } = &mut *self.state();
         let state = match topics.get_mut(topic) {
             Some(state) => state,
             None => topics.entry(topic.to_owned()).or_default(),
         };
 
-        let partition = partition.or_else(|| state.partition_of(key?, self.algorithm));
-        let is_admitted = state.admit(partition);
+        let partition = partition.or_else(|| state.select(key, self.algorithm));
+        let route = state.admit(partition, clients);
         if state.is_unresolved() {
             self.may_have_unresolved.store(true, Ordering::Relaxed);
         }
-        is_admitted
+        route
     }
 
     /// Returns whether a record waits for this topic, which the client has not found yet.
     pub(super) fn is_unresolved(&self, topic: &str) -> bool {
-        let topics = self.topics();
+        let topics = &self.state().topics;
         topics.get(topic).is_some_and(TopicState::is_unresolved)
     }
 
     /// Returns all [unresolved](Self::is_unresolved) topics.
     pub(super) fn unresolved_topics(&self) -> Vec<String> {
-        let topics = self.topics();
+        let topics = &self.state().topics;
         let unresolved = topics.iter().filter(|(_, state)| state.is_unresolved());
         let names: Vec<String> = unresolved.map(|(name, _)| name.clone()).collect();
         self.may_have_unresolved
@@ -93,45 +140,98 @@ impl OrderedPartitioner {
 
     /// Returns whether the topic, and the partition if one is given, are known to have existed.
     pub(super) fn has_existed(&self, topic: &str, partition: Option<i32>) -> bool {
-        self.topics().get(topic).is_some_and(|state| {
-            let count = i64::from(state.partition_count.unwrap_or_default());
-            let is_known = |partition: i32| {
-                i64::from(partition) < count
-                    || state.first_record_acked.get(&partition) == Some(&true)
-            };
-            state.has_delivered && partition.is_none_or(is_known)
+        self.state().topics.get(topic).is_some_and(|state| {
+            state.has_delivered && partition.is_none_or(|partition| state.has(partition))
         })
     }
 
     /// Returns the topics for which a record has been acknowledged.
     pub(super) fn written_topics(&self) -> Vec<String> {
-        let topics = self.topics();
+        let topics = &self.state().topics;
         let written = topics.iter().filter(|(_, state)| state.has_delivered);
         written.map(|(name, _)| name.clone()).collect()
     }
 
+    /// Returns the number of partitions that have records in flight.
+    pub(super) fn busy_partitions(&self) -> usize {
+        self.state().clients.busy_partitions
+    }
+
+    /// Returns whether a partition has records in flight, or `None` if it has never had any.
+    pub(super) fn is_busy(&self, topic: &str, partition: i32) -> Option<bool> {
+        let state = self.state();
+        let partition = state.topics.get(topic)?.partitions.get(&partition)?;
+        Some(partition.in_flight > 0)
+    }
+
+    /// Spreads the partitions over this many clients besides the first. Each partition admits no
+    /// further record until it has none in flight, and then moves.
+    pub(super) fn set_extra_clients(&self, count: usize) {
+        self.state().clients.extra = count;
+    }
+
+    /// Takes the number of partitions that the first client knows. Such a report can be old, so a
+    /// difference only makes the topic's next record ask again.
+    pub(super) fn compare_count(&self, topic: &str, count: u32) {
+        if let Some(state) = self.state().topics.get_mut(topic) {
+            state.partition_count.take_if(|known| *known != count);
+        }
+    }
+
     /// Cancels the admission of a record that was not sent.
-    pub(super) fn withdraw(&self, topic: &str, partition: Option<i32>, key: Option<&[u8]>) {
-        if let Some(state) = self.topics().get_mut(topic) {
-            state.is_awaiting_metadata = false;
-            let partition = partition.or_else(|| state.partition_of(key?, self.algorithm));
-            if let Some(partition) = partition {
-                state.release(partition);
+    pub(super) fn withdraw(&self, topic: &str, route: Route) {
+        let State { topics, clients } = &mut *self.state();
+        let Some(state) = topics.get_mut(topic) else {
+            return;
+        };
+
+        state.is_awaiting_metadata = false;
+        // A record without a partition was its topic's only one, wherever the client has put it.
+        for (number, partition) in &mut state.partitions {
+            if route.partition.is_none_or(|own| own == *number) {
+                partition.remove_record(clients);
             }
         }
     }
 
-    /// Records that the broker acknowledged a record for this partition.
-    pub(super) fn on_delivered(&self, topic: &str, partition: i32) {
-        if let Some(state) = self.topics().get_mut(topic) {
-            state.is_awaiting_metadata = false;
-            state.has_delivered = true;
-            state.first_record_acked.insert(partition, true);
+    /// Records that the client of a withdrawn record may not know its partition. Returns whether
+    /// the record will get another route. If not, the partition does not exist.
+    pub(super) fn doubt(&self, topic: &str, route: Route) -> bool {
+        let topics = &mut self.state().topics;
+        let (Some(state), Some(number)) = (topics.get_mut(topic), route.partition) else {
+            return false;
+        };
+
+        if let Some(partition) = state.partitions.get_mut(&number) {
+            partition.is_known = false;
         }
+        if route.client != FIRST_CLIENT {
+            return true;
+        }
+        let is_counted = |count: &mut u32| i64::from(number) < i64::from(*count);
+        state.partition_count.take_if(is_counted).is_some()
     }
 
-    fn topics(&self) -> MutexGuard<'_, HashMap<String, TopicState>> {
-        self.topics.lock()
+    /// Records that the broker acknowledged a record for this partition.
+    pub(super) fn on_delivered(&self, topic: &str, number: i32) {
+        let State { topics, clients } = &mut *self.state();
+        let Some(state) = topics.get_mut(topic) else {
+            return;
+        };
+        state.is_awaiting_metadata = false;
+        state.has_delivered = true;
+
+        let partition = state.partitions.entry(number).or_default();
+        if partition.is_open {
+            state.keyless_partition.take_if(|used| *used == number);
+        }
+        partition.is_known = true;
+        // The first client can place a record without a key, and without calling the partitioner.
+        partition.is_open |= partition.remove_record(clients);
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
     }
 }
 
@@ -140,50 +240,97 @@ impl TopicState {
     fn is_unresolved(&self) -> bool {
         !self.has_delivered
             && self.partition_count.is_none()
-            && (self.is_awaiting_metadata || !self.first_record_acked.is_empty())
+            && (self.is_awaiting_metadata || self.has_records())
     }
 
-    /// Returns whether a record may be sent now. If it is its partition's first, this reserves the
-    /// partition until it is acknowledged.
-    fn admit(&mut self, partition: Option<i32>) -> bool {
+    fn has_records(&self) -> bool {
+        let mut partitions = self.partitions.values();
+        partitions.any(|partition| partition.in_flight > 0)
+    }
+
+    /// Returns whether the partition is known to have existed.
+    fn has(&self, number: i32) -> bool {
+        i64::from(number) < i64::from(self.partition_count.unwrap_or_default())
+            || self.partitions.get(&number).is_some_and(|it| it.is_known)
+    }
+
+    /// Returns the partition for a key, unless the number of partitions is unknown.
+    fn select(&mut self, key: Option<&[u8]>, algorithm: model::Partitioner) -> Option<i32> {
+        let count = self.partition_count?;
+        let Some(key) = key else {
+            let random = || fastrand::u32(..count).cast_signed();
+            return Some(*self.keyless_partition.get_or_insert_with(random));
+        };
+        algorithm.partition_of(key, count).map(u32::cast_signed)
+    }
+
+    fn admit(&mut self, partition: Option<i32>, clients: &mut Clients) -> Option<Route> {
         // The record in flight could be assigned to any partition.
         if self.is_awaiting_metadata {
-            return false;
+            return None;
         }
 
-        if let Some(partition) = partition {
-            if let Some(is_acknowledged) = self.first_record_acked.get(&partition) {
-                return *is_acknowledged;
+        let client = match partition {
+            Some(number) => self.partitions.entry(number).or_default().admit(clients)?,
+            // So could this one, including a partition whose records are with another client.
+            None if self.has_records() => return None,
+            None => {
+                self.is_awaiting_metadata = true;
+                FIRST_CLIENT
             }
-            self.first_record_acked.insert(partition, false);
-            return true;
+        };
+        Some(Route { client, partition })
+    }
+}
+
+impl PartitionState {
+    /// Returns the client for a record, if one may be sent now.
+    fn admit(&mut self, clients: &mut Clients) -> Option<usize> {
+        let extra_clients = if self.is_known { clients.extra } else { 0 };
+        let must_move = self.extra_clients != extra_clients;
+        if self.in_flight > 0 && (must_move || !self.is_open) {
+            return None;
         }
 
-        // The client chooses the partition, and could choose one whose first record is in flight.
-        let mut first_records = self.first_record_acked.values();
-        if first_records.any(|is_acknowledged| !is_acknowledged) {
+        if must_move {
+            self.assign(extra_clients, clients);
+        }
+        self.add_record(clients);
+        Some(self.client)
+    }
+
+    /// Chooses the next client in turn. Nothing may be in flight.
+    fn assign(&mut self, extra_clients: usize, clients: &mut Clients) {
+        let mut client = FIRST_CLIENT;
+        if extra_clients > 0 {
+            client = (clients.latest + 1) % (extra_clients + 1);
+            clients.latest = client;
+        }
+
+        self.is_open &= client == self.client;
+        self.client = client;
+        self.extra_clients = extra_clients;
+    }
+
+    fn add_record(&mut self, clients: &mut Clients) {
+        clients.busy_partitions += usize::from(self.in_flight == 0);
+        self.in_flight += 1;
+    }
+
+    /// Returns whether there was a record.
+    fn remove_record(&mut self, clients: &mut Clients) -> bool {
+        let Some(rest) = self.in_flight.checked_sub(1) else {
             return false;
-        }
-
-        self.is_awaiting_metadata = self.partition_count.is_none();
+        };
+        self.in_flight = rest;
+        clients.busy_partitions -= usize::from(rest == 0);
         true
-    }
-
-    /// Cancels the reservation of `partition` for a first record.
-    fn release(&mut self, partition: i32) {
-        if self.first_record_acked.get(&partition) == Some(&false) {
-            self.first_record_acked.remove(&partition);
-        }
-    }
-
-    fn partition_of(&self, key: &[u8], algorithm: model::Partitioner) -> Option<i32> {
-        i32::try_from(algorithm.partition_of(key, self.partition_count?)?).ok()
     }
 }
 
 impl Partitioner for OrderedPartitioner {
-    /// Selects the partition for a record that does not specify one. The client may defer this call
-    /// until it has the topic's metadata.
+    /// Learns the number of partitions from the first client, and places the record that has waited
+    /// for it. The client may defer this call until it has the topic's metadata.
     fn partition(
         &self,
         topic: &str,
@@ -191,125 +338,20 @@ impl Partitioner for OrderedPartitioner {
         count: i32,
         _: impl Fn(i32) -> bool,
     ) -> i32 {
-        let count = u32::try_from(count).unwrap_or_default().max(1);
-        let selected = key
-            .and_then(|key| self.algorithm.partition_of(key, count))
-            .unwrap_or_else(|| fastrand::u32(..count));
-        let selected = i32::try_from(selected).unwrap_or_default();
+        let State { topics, clients } = &mut *self.state();
+        let state = topics.entry(topic.to_owned()).or_default();
+        state.partition_count = Some(u32::try_from(count).unwrap_or_default().max(1));
+        state.keyless_partition = None;
+        let selected = state.select(key, self.algorithm).unwrap_or_default();
 
-        if let Some(state) = self.topics().get_mut(topic) {
-            // If partitions were added, `admit` reserved a partition that this record will not use.
-            if let Some(expected) = key.and_then(|key| state.partition_of(key, self.algorithm))
-                && expected != selected
-            {
-                state.release(expected);
-            }
-
-            state.partition_count = Some(count);
-            state.is_awaiting_metadata = false;
-            state.first_record_acked.entry(selected).or_insert(false);
+        if std::mem::take(&mut state.is_awaiting_metadata) {
+            let partition = state.partitions.entry(selected).or_default();
+            partition.assign(0, clients);
+            partition.add_record(clients);
         }
         selected
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const KEY: Option<&[u8]> = Some(b"k");
-
-    #[test]
-    fn first_record_to_a_partition_is_sent_alone() {
-        let partitions = OrderedPartitioner::default();
-        assert!(partitions.admit("t", None, KEY));
-        assert!(
-            !partitions.admit("t", None, KEY),
-            "the partition is not known yet"
-        );
-        let selected_partition = partitions.partition("t", KEY, 3, |_| true);
-        assert!(
-            !partitions.admit("t", None, KEY),
-            "the first record is in flight"
-        );
-        let other = (selected_partition + 1) % 3;
-        assert!(partitions.admit("t", Some(other), None));
-        assert!(!partitions.admit("t", Some(other), None));
-        partitions.withdraw("t", Some(other), None);
-        assert!(partitions.admit("t", Some(other), None));
-        partitions.on_delivered("t", selected_partition);
-        for _ in 0..2 {
-            assert!(partitions.admit("t", None, KEY));
-        }
-        partitions.withdraw("t", None, KEY);
-        assert!(
-            partitions.admit("t", None, KEY),
-            "the first record was acknowledged"
-        );
-    }
-
-    #[test]
-    fn keyless_records_wait_while_any_first_record_is_in_flight() {
-        let partitions = OrderedPartitioner::default();
-        assert!(partitions.admit("t", None, None));
-        assert!(!partitions.admit("t", None, None));
-        let selected_partition = partitions.partition("t", None, 3, |_| true);
-        assert!((0..3).contains(&selected_partition));
-        assert!(!partitions.admit("t", None, None));
-        partitions.on_delivered("t", selected_partition);
-        assert!(partitions.admit("t", None, None));
-        let other = (selected_partition + 1) % 3;
-        assert!(partitions.admit("t", Some(other), None));
-        assert!(!partitions.admit("t", None, None));
-        partitions.on_delivered("t", other);
-        assert!(partitions.admit("t", None, None));
-        // The client may select a partition without calling the partitioner.
-        assert!(partitions.admit("u", None, None));
-        partitions.on_delivered("u", 1);
-        assert!(partitions.admit("u", None, KEY));
-    }
-
-    #[test]
-    fn adding_partitions_leaves_no_partition_reserved() {
-        let partition = |key: u8, count| partition_of(&[key], count);
-        let key_for = |old, new| {
-            let matches = |key: &u8| (partition(*key, 2), partition(*key, 4)) == (old, new);
-            [(0..=u8::MAX).find(matches).unwrap()]
-        };
-        let (stable_key, moved_key) = (key_for(Some(0), Some(0)), key_for(Some(1), Some(3)));
-        let partitions = OrderedPartitioner::default();
-        for (key, count) in [(stable_key, 2), (moved_key, 4)] {
-            assert!(partitions.admit("t", None, Some(&key)));
-            let selected_partition = partitions.partition("t", Some(&key), count, |_| true);
-            partitions.on_delivered("t", selected_partition);
-        }
-        assert!(partitions.admit("t", None, None));
-        assert!(partitions.admit("t", Some(1), None));
-    }
-
-    #[test]
-    fn explicit_partition_waits_for_a_record_without_a_partition() {
-        let partitions = OrderedPartitioner::default();
-        assert!(partitions.admit("t", None, KEY));
-        assert!(!partitions.admit("t", Some(0), None));
-        assert_eq!(partitions.partition("t", KEY, 1, |_| true), 0);
-        assert!(!partitions.admit("t", Some(0), None));
-        partitions.on_delivered("t", 0);
-        assert!(partitions.admit("t", Some(0), None));
-    }
-
-    #[test]
-    fn topic_is_unresolved_only_while_a_record_waits_for_it() {
-        for partition in [None, Some(1)] {
-            let partitions = OrderedPartitioner::default();
-            assert!(partitions.admit("t", partition, KEY));
-            partitions.withdraw("t", partition, KEY);
-            assert!(!partitions.has_unresolved_topics());
-            assert!(partitions.admit("t", partition, KEY));
-            assert!(partitions.has_unresolved_topics() && !partitions.has_existed("t", None));
-            partitions.on_delivered("t", 1);
-            assert!(!partitions.has_unresolved_topics());
-            assert!(partitions.has_existed("t", Some(1)) && !partitions.has_existed("t", Some(2)));
-        }
-    }
-}
+mod tests;

@@ -6,12 +6,9 @@ use rdkafka::message::OwnedHeaders;
 use rdkafka::producer::BaseRecord;
 
 use super::client::KafkaRecord;
-use super::partitions::OrderedPartitioner;
+use super::partitions::{OrderedPartitioner, Route};
 use crate::model::Record;
 use crate::sink::SinkError;
-
-/// The size of the largest record that is gathered.
-const MAX_GATHERED_BYTES: usize = 2048;
 
 /// Pending records, queued per topic so that each topic keeps its order without blocking others.
 pub(super) struct PendingRecords {
@@ -55,13 +52,14 @@ impl PendingRecords {
         }
     }
 
-    /// Returns whether a record may be gathered. A large one would gain nothing from it, and a
-    /// rejection of its size or partition must be returned synchronously.
+    /// Returns whether a record may be gathered. A rejection of its size or partition must be
+    /// returned synchronously.
     pub(super) fn can_gather(&self, record: &Record<'_>) -> bool {
-        record.partition.is_none() && record.size() <= MAX_GATHERED_BYTES.min(self.max_value_bytes)
+        record.partition.is_none() && record.size() <= self.max_value_bytes
     }
 
-    /// Returns the record if it can be sent now and should not be gathered. Otherwise queues a copy.
+    /// Returns the record and its route if it can be sent now and should not be gathered. Otherwise
+    /// queues a copy.
     ///
     /// # Errors
     /// Returns [`SinkError::Full`] instead of queueing a large record. The caller retries later, so
@@ -71,13 +69,13 @@ impl PendingRecords {
         record: KafkaRecord<'r>,
         partitions: &OrderedPartitioner,
         should_gather: bool,
-    ) -> Result<Option<KafkaRecord<'r>>, SinkError> {
+    ) -> Result<Option<(KafkaRecord<'r>, Route)>, SinkError> {
         let queue = self.queues.get_mut(record.topic);
         if queue.is_none()
             && !should_gather
-            && partitions.admit(record.topic, record.partition, record.key)
+            && let Some(route) = partitions.admit(record.topic, record.partition, record.key)
         {
-            return Ok(Some(record));
+            return Ok(Some((record, route)));
         }
 
         let value_bytes = record.payload.map_or(0, <[u8]>::len);
@@ -108,13 +106,14 @@ impl PendingRecords {
     pub(super) fn release(
         &mut self,
         partitions: &OrderedPartitioner,
-        mut send: impl FnMut(KafkaRecord<'_>) -> Result<(), Option<OwnedHeaders>>,
+        mut send: impl FnMut(KafkaRecord<'_>, Route) -> Result<(), Option<OwnedHeaders>>,
     ) {
         self.queues.retain(|topic, queue| {
             while let Some(pending) = queue.front_mut()
-                && partitions.admit(topic, pending.partition, pending.key.as_deref())
+                && let Some(route) =
+                    partitions.admit(topic, pending.partition, pending.key.as_deref())
             {
-                if let Err(headers) = send(pending.lend_record(topic)) {
+                if let Err(headers) = send(pending.lend_record(topic), route) {
                     pending.headers = headers;
                     break;
                 }
@@ -159,7 +158,7 @@ mod tests {
         assert!(matches!(rejected, Err(SinkError::Full)));
 
         let mut sent = Vec::new();
-        let mut send = |record: KafkaRecord<'_>| {
+        let mut send = |record: KafkaRecord<'_>, _| {
             sent.push(record.delivery_opaque);
             Ok(())
         };

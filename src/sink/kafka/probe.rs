@@ -12,6 +12,7 @@ use tokio::task::spawn_blocking;
 
 use super::access::{KafkaAuth, KafkaClientSettings};
 use super::context::DeliveryContext;
+use super::spread::extra_client;
 use super::trial::{self, TopicState};
 use super::{KafkaProducer, diagnosis, inspect};
 use crate::model::{Cause, Problem};
@@ -177,6 +178,15 @@ impl KafkaProbe {
         Some(read(producer.context()))
     }
 
+    /// See [`extra_client::may_exhaust_connections`].
+    async fn may_exhaust_connections(&self, topic: Option<&str>, timeout: Duration) -> bool {
+        let producer = Weak::clone(&self.producer);
+        let topic = topic.map(str::to_owned);
+        let check =
+            move || extra_client::may_exhaust_connections(&producer, topic.as_deref(), timeout);
+        spawn_blocking(check).await.unwrap_or(false)
+    }
+
     /// Checks that a producer whose login works would lose nothing with `settings`.
     async fn check_as_good(
         &self,
@@ -318,7 +328,7 @@ impl SinkProbe for KafkaProbe {
             }
             Err(reason) => {
                 tracing::debug!("A new producer would fail too: {reason}.");
-                false
+                self.may_exhaust_connections(topic, timeout).await
             }
         }
     }

@@ -2,7 +2,8 @@
 //!
 //! Most records go straight to the client. One waits in `pending` instead if it is being gathered
 //! into a larger batch, if `partitions` does not admit it yet, or if an earlier record of its topic
-//! is waiting. The client's acknowledgements arrive in `context`, during a poll.
+//! is waiting. `partitions` also says which client that is, if `spread` has added any. The acknowledgements
+//! of all clients arrive in `context`, during a poll.
 
 use std::sync::Arc;
 
@@ -10,17 +11,20 @@ use async_trait::async_trait;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{Header, OwnedHeaders};
 
-use super::client::{KafkaClient, KafkaRecord};
+use super::client::{KafkaClient, KafkaRecord, RecordClient};
 use super::context::{from_opaque, to_opaque};
+use super::partitions::{FIRST_CLIENT, Route};
 use super::pending::PendingRecords;
+use super::spread::{Spread, SpreadOptions};
 use super::{FixedPartition, partition_of};
 use crate::model::{Record, Sequence};
 use crate::sink::{DeliveryFailure, DeliveryReport, Reports, SinkError, SinkProbe, SinkProducer};
 
 /// One generation of the Kafka producer. When a record fails permanently, the producer is dropped
-/// and replaced, because records queued after the failed one must not overtake it (rule R3).
+/// and replaced with all its clients, because records queued after the failed one must not overtake it (rule R3).
 pub(crate) struct OrderedProducer<C: KafkaClient> {
     client: C,
+    spread: Spread,
     reports: Arc<Reports>,
     /// The partition that replaces partitioning by key, if any.
     placement: Option<FixedPartition>,
@@ -31,8 +35,9 @@ pub(crate) struct OrderedProducer<C: KafkaClient> {
 }
 
 impl<C: KafkaClient> OrderedProducer<C> {
-    pub(crate) fn new(client: C, placement: Option<FixedPartition>) -> Self {
+    pub(crate) fn new(client: C, placement: Option<FixedPartition>, spread: SpreadOptions) -> Self {
         Self {
+            spread: Spread::new(spread),
             reports: Arc::clone(&client.context().reports),
             placement,
             pending: PendingRecords::new(client.max_message_bytes()),
@@ -43,6 +48,15 @@ impl<C: KafkaClient> OrderedProducer<C> {
 
     pub(crate) const fn client(&self) -> &C {
         &self.client
+    }
+
+    fn all_clients(&self) -> impl Iterator<Item = &dyn RecordClient> {
+        let extra_clients = self.spread.extra_clients().iter().map(Box::as_ref);
+        std::iter::once(&self.client as &dyn RecordClient).chain(extra_clients)
+    }
+
+    fn purge(&self) {
+        self.all_clients().for_each(RecordClient::purge);
     }
 
     /// Returns the partition for all records of a topic, if the options select one.
@@ -59,14 +73,14 @@ impl<C: KafkaClient> OrderedProducer<C> {
     /// Passes the queued records to the client, as far as their order allows.
     fn release_pending(&mut self) {
         let partitions = &self.client.context().partitions;
-        self.pending.release(partitions, |outgoing| {
+        self.pending.release(partitions, |outgoing, route| {
             // Nothing may follow a record that has failed (rule R3).
             if self.reports.is_finished() {
                 return Err(outgoing.headers);
             }
 
             let sequence = from_opaque(outgoing.delivery_opaque);
-            match send(&self.client, outgoing) {
+            match send(&self.client, &self.spread, outgoing, route) {
                 Ok(()) => Ok(()),
                 // The record was accepted earlier, so its rejection can only be a report.
                 Err((SinkError::Refused(failure), _)) => {
@@ -105,10 +119,14 @@ impl<C: KafkaClient> SinkProducer for OrderedProducer<C> {
         let admitted = self
             .pending
             .admit_or_queue(outgoing, partitions, should_gather)?;
-        match admitted {
-            Some(outgoing) => send(&self.client, outgoing).map_err(|(error, _)| error),
-            None => Ok(()),
-        }
+        let Some((outgoing, route)) = admitted else {
+            return Ok(());
+        };
+        send(&self.client, &self.spread, outgoing, route).map_err(|(error, _)| error)
+    }
+
+    fn set_memory_share(&mut self, bytes: usize) {
+        self.spread.set_memory_share(bytes);
     }
 
     fn gather(&mut self) {
@@ -121,18 +139,23 @@ impl<C: KafkaClient> SinkProducer for OrderedProducer<C> {
     }
 
     fn poll(&mut self) {
-        // Each poll handles one event, which contains the reports of an entire batch.
-        loop {
-            let previous_count = self.reports.pending_count();
-            self.client.poll();
-            if self.reports.pending_count() == previous_count {
-                break;
+        let earlier_count = self.reports.pending_count();
+        let mut count = earlier_count;
+        for client in self.all_clients() {
+            // Each poll handles one event, which contains the reports of an entire batch.
+            loop {
+                client.poll();
+                let previous_count = std::mem::replace(&mut count, self.reports.pending_count());
+                if count == previous_count {
+                    break;
+                }
             }
         }
 
         if self.reports.is_finished() {
             return;
         }
+        self.spread.after_poll(&self.client, count > earlier_count);
         if !self.is_gathering {
             self.release_pending();
         }
@@ -141,7 +164,7 @@ impl<C: KafkaClient> SinkProducer for OrderedProducer<C> {
 
     fn terminal_failure(&self) -> Option<DeliveryFailure> {
         if self.reports.take_fatal_error_check()
-            && let Some(failure) = self.client.fatal_error()
+            && let Some(failure) = self.all_clients().find_map(RecordClient::fatal_error)
         {
             self.reports.fail_producer(failure);
         }
@@ -173,7 +196,8 @@ impl<C: KafkaClient> SinkProducer for OrderedProducer<C> {
         }
 
         let task = tokio::task::spawn_blocking(move || {
-            self.client.purge();
+            self.purge();
+            self.spread.close();
             self.client.wait_until_unused();
             drop(self);
         });
@@ -187,7 +211,7 @@ impl<C: KafkaClient> Drop for OrderedProducer<C> {
     /// Purges queued records. A running probe can briefly keep the client alive, and the client
     /// must not send records that the next producer will resend (rule R3).
     fn drop(&mut self) {
-        self.client.purge();
+        self.purge();
     }
 }
 
@@ -217,23 +241,30 @@ fn to_kafka_record<'r>(
     }
 }
 
-/// Passes an admitted record to the client. An error returns the record's headers.
+/// Passes an admitted record to its client. An error returns the record's headers.
 fn send(
-    client: &impl KafkaClient,
-    record: KafkaRecord<'_>,
+    first: &impl KafkaClient,
+    spread: &Spread,
+    mut record: KafkaRecord<'_>,
+    route: Route,
 ) -> Result<(), (SinkError, Option<OwnedHeaders>)> {
-    let KafkaRecord {
-        topic,
-        partition,
-        key,
-        ..
-    } = record;
+    let topic = record.topic;
+    record.partition = route.partition;
+    let outcome = match spread.extra_client(route.client) {
+        Some(client) => client.produce(record),
+        None => first.produce(record),
+    };
 
-    client.produce(record).map_err(|(error, headers)| {
-        let context = client.context();
-        context.partitions.withdraw(topic, partition, key);
+    outcome.map_err(|(error, headers)| {
+        let context = first.context();
+        context.partitions.withdraw(topic, route);
+
+        // Only the first client's refusal is final, and not if it rests on an outdated partition count.
+        let is_unknown = error.rdkafka_error_code() == Some(RDKafkaErrorCode::UnknownPartition);
+        let is_doubtful = is_unknown || route.client != FIRST_CLIENT;
 
         let error = match error {
+            _ if is_doubtful && context.partitions.doubt(topic, route) => SinkError::Full,
             // After a fatal error, the error callback reports the cause.
             KafkaError::MessageProduction(
                 RDKafkaErrorCode::QueueFull | RDKafkaErrorCode::Fatal,
@@ -252,17 +283,37 @@ fn send(
 
 #[cfg(test)]
 mod tests {
+    use futures_util::future::BoxFuture;
     use parking_lot::Mutex;
 
     use super::*;
     use crate::sink::kafka::client::Rejection;
     use crate::sink::kafka::context::DeliveryContext;
     use crate::sink::kafka::simulated::SampleError;
+    use crate::sink::kafka::spread::{Demand, OpenedClients};
 
     /// A client that lists the records that it is given.
     struct Recorder {
         context: DeliveryContext,
         accepted: Mutex<Vec<u64>>,
+    }
+
+    impl RecordClient for Recorder {
+        fn produce(&self, record: KafkaRecord<'_>) -> Result<(), Rejection> {
+            self.context.select_partition(record.topic, record.key, 1);
+            self.accepted
+                .lock()
+                .push(from_opaque(record.delivery_opaque).0);
+            Ok(())
+        }
+
+        fn poll(&self) {}
+
+        fn purge(&self) {}
+
+        fn fatal_error(&self) -> Option<DeliveryFailure> {
+            None
+        }
     }
 
     impl KafkaClient for Recorder {
@@ -280,22 +331,10 @@ mod tests {
             Some(1)
         }
 
-        fn produce(&self, record: KafkaRecord<'_>) -> Result<(), Rejection> {
-            self.context.select_partition(record.topic, record.key, 1);
-            self.accepted
-                .lock()
-                .push(from_opaque(record.delivery_opaque).0);
-            Ok(())
-        }
-
-        fn poll(&self) {}
-
         fn request_missing_topics(&mut self) {}
 
-        fn purge(&self) {}
-
-        fn fatal_error(&self) -> Option<DeliveryFailure> {
-            None
+        fn open_extra_clients(&self, _: Demand) -> BoxFuture<'static, OpenedClients> {
+            unimplemented!("one client is the limit")
         }
 
         async fn size_limit(&self, _: &str) -> Option<usize> {
@@ -321,7 +360,7 @@ mod tests {
                 context: DeliveryContext::without_login(Arc::clone(&reports), false),
                 accepted: Mutex::default(),
             };
-            let mut producer = OrderedProducer::new(client, None);
+            let mut producer = OrderedProducer::new(client, None, SpreadOptions::ONE_CLIENT);
             producer.enqueue(Sequence(0), &record).unwrap();
             producer.client.context.partitions.on_delivered("t", 0);
             producer.enqueue(Sequence(1), &record).unwrap();

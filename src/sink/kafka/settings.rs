@@ -5,6 +5,8 @@
 use rdkafka::ClientConfig;
 use rdkafka::config::RDKafkaLogLevel;
 
+use super::spread::SpreadOptions;
+use crate::model::always_spreads;
 use crate::sink::{KafkaOptions, TransactionOptions};
 
 const TRANSACTIONAL_ID: &str = "transactional.id";
@@ -67,6 +69,16 @@ pub(super) fn batch_size(options: &KafkaOptions) -> usize {
     bytes.unwrap_or(DEFAULT_BATCH_SIZE)
 }
 
+pub(super) fn spread_options(options: &KafkaOptions) -> SpreadOptions {
+    let mut properties = options.properties.iter();
+    let setting = properties.rfind(|(name, _)| name == SpreadOptions::MAX_CLIENTS);
+    let max_clients = setting.and_then(|(_, value)| value.trim().parse().ok());
+    SpreadOptions {
+        max_clients: max_clients.unwrap_or(SpreadOptions::DEFAULT_MAX_CLIENTS),
+        is_eager: always_spreads(),
+    }
+}
+
 /// Returns whether the brokers may create a record's topic (`allow.auto.create.topics`).
 pub(super) fn allows_auto_creation(options: &KafkaOptions) -> bool {
     let mut properties = options.properties.iter();
@@ -103,7 +115,8 @@ pub(super) fn client_config(options: &KafkaOptions) -> ClientConfig {
         .properties
         .iter()
         .map(|(name, value)| (name.as_str(), value.as_str()))
-        .filter(|(name, _)| !TRANSACTION_PROPERTIES.contains(name));
+        .filter(|(name, _)| !TRANSACTION_PROPERTIES.contains(name))
+        .filter(|(name, _)| *name != SpreadOptions::MAX_CLIENTS);
     for (name, value) in DEFAULTS
         .into_iter()
         .chain(overrides)

@@ -8,8 +8,10 @@ use rdkafka::message::Headers;
 use rdkafka::producer::Partitioner;
 
 use super::access::KafkaAuth;
-pub(crate) use super::client::{KafkaClient, KafkaRecord, Rejection};
+pub(crate) use super::client::{KafkaClient, KafkaRecord, RecordClient, Rejection};
 pub(crate) use super::context::DeliveryContext;
+pub(crate) use super::partitions::FIRST_CLIENT;
+pub(crate) use super::spread::{Demand, OpenedClients};
 use crate::model::{Header, Record};
 use crate::sink::{DeliveryFailure, Reports};
 
@@ -18,6 +20,7 @@ use crate::sink::{DeliveryFailure, Reports};
 pub(crate) enum SampleError {
     TooLarge,
     UnknownTopic,
+    UnknownPartition,
     NotEnoughReplicas,
     Fenced,
     InvalidTransactionState,
@@ -32,6 +35,7 @@ impl SampleError {
         match self {
             Self::TooLarge => RDKafkaErrorCode::MessageSizeTooLarge,
             Self::UnknownTopic => RDKafkaErrorCode::UnknownTopicOrPartition,
+            Self::UnknownPartition => RDKafkaErrorCode::UnknownPartition,
             Self::NotEnoughReplicas => RDKafkaErrorCode::NotEnoughReplicas,
             Self::Fenced => RDKafkaErrorCode::ProducerFenced,
             Self::InvalidTransactionState => RDKafkaErrorCode::InvalidTransactionalState,
@@ -64,6 +68,10 @@ impl DeliveryContext {
 
     pub(crate) fn select_partition(&self, topic: &str, key: Option<&[u8]>, count: i32) -> i32 {
         self.partitions.partition(topic, key, count, |_| true)
+    }
+
+    pub(crate) fn on_partition_count(&self, topic: &str, count: i32) {
+        self.partitions.compare_count(topic, count.unsigned_abs());
     }
 
     pub(crate) fn on_error(&self, error: SampleError) {

@@ -12,7 +12,7 @@ use rdkafka::producer::{BaseRecord, DefaultProducerContext};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 
-use super::client::KafkaClient;
+use super::client::{KafkaClient, RecordClient};
 use super::transactions::KafkaTransactions;
 use super::*;
 use crate::model::{ErrorClass, Header, Record, Sequence};

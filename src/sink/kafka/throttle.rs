@@ -36,23 +36,27 @@ impl std::fmt::Display for Throttle {
     }
 }
 
-/// The state of the producer's connections, as of the latest statistics.
+/// The state of the producer's connections, as of each client's latest statistics.
 #[derive(Debug, Default)]
 pub(super) struct Throttles {
+    by_client: BTreeMap<usize, Connections>,
+    /// The last throttle of any broker, even if it has ended, and when it was last in effect.
+    latest: Option<(Throttle, Instant)>,
+}
+
+/// The state of one client's connections.
+#[derive(Debug, Default)]
+struct Connections {
     by_broker_id: BTreeMap<i32, Throttle>,
     /// Whether records are in flight while an open connection waits for a response.
     is_awaiting_response: bool,
     /// Whether such a connection has had no response since the statistics before.
     is_response_delayed: bool,
-    /// The last throttle of any broker, even if it has ended, and when it was last in effect.
-    latest: Option<(Throttle, Instant)>,
 }
 
-impl Throttles {
-    pub(super) fn update(&mut self, statistics: &Statistics, now: Instant) {
-        let mut previous = std::mem::take(&mut self.by_broker_id);
-        self.is_awaiting_response = false;
-        self.is_response_delayed = false;
+impl Connections {
+    fn update(&mut self, statistics: &Statistics, now: Instant) {
+        let mut previous = std::mem::take(self).by_broker_id;
         for broker in statistics.brokers.values() {
             let is_up = broker.state == "UP";
             let is_waiting =
@@ -68,9 +72,20 @@ impl Throttles {
                 self.by_broker_id.insert(broker.nodeid, throttle);
             }
         }
+    }
+}
+
+impl Throttles {
+    pub(super) fn update(&mut self, client: usize, statistics: &Statistics, now: Instant) {
+        let connections = self.by_client.entry(client).or_default();
+        connections.update(statistics, now);
         if let Some(throttle) = self.longest() {
             self.latest = Some((throttle.clone(), now));
         }
+    }
+
+    fn clients(&self) -> impl Iterator<Item = &Connections> {
+        self.by_client.values()
     }
 
     /// Returns the last throttle, if it was in effect within this time before `now`.
@@ -81,18 +96,19 @@ impl Throttles {
 
     /// Returns the throttle that this broker imposes.
     pub(super) fn of_broker(&self, id: i32) -> Option<&Throttle> {
-        self.by_broker_id.get(&id)
+        let throttles = self.clients().filter_map(|it| it.by_broker_id.get(&id));
+        throttles.max_by_key(|throttle| throttle.until)
     }
 
     /// Returns the throttle that ends last.
     pub(super) fn longest(&self) -> Option<&Throttle> {
-        let throttles = self.by_broker_id.values();
+        let throttles = self.clients().flat_map(|it| it.by_broker_id.values());
         throttles.max_by_key(|throttle| throttle.until)
     }
 
     /// Returns whether a broker throttles the client or delays a response.
     pub(super) fn is_broker_busy(&self) -> bool {
-        self.is_response_delayed || self.longest().is_some()
+        self.clients().any(|it| it.is_response_delayed) || self.longest().is_some()
     }
 
     /// Explains why a request went unanswered. `is_outdated` is whether a broker has responded
@@ -102,7 +118,7 @@ impl Throttles {
             Some(throttle) if now < throttle.until => Silence::Throttled(throttle.to_string()),
             Some(throttle) => Silence::ProbablyThrottled(throttle.to_string()),
             None if is_outdated => Silence::Undetermined,
-            None if self.is_awaiting_response => Silence::AwaitingResponse,
+            None if self.clients().any(|it| it.is_awaiting_response) => Silence::AwaitingResponse,
             None => Silence::Unexplained,
         }
     }
@@ -154,7 +170,7 @@ mod tests {
 
     fn throttled_for(millis: i64, now: Instant) -> Throttles {
         let mut throttles = Throttles::default();
-        throttles.update(&statistics("UP", 1, Some(millis)), now);
+        throttles.update(0, &statistics("UP", 1, Some(millis)), now);
         throttles
     }
 
@@ -163,12 +179,12 @@ mod tests {
         let start = Instant::now();
         let mut throttles = throttled_for(400_000, start);
         let during = start + 399 * SECOND;
-        throttles.update(&statistics("UP", 0, None), during);
+        throttles.update(0, &statistics("UP", 0, None), during);
         assert_eq!(throttles.of_broker(7).unwrap().millis, 400_000);
         let silence = throttles.explain_silence(false, during);
         assert!(matches!(silence, Silence::Throttled(reason) if reason.contains("b:1/7")));
         let after = start + 410 * SECOND;
-        throttles.update(&statistics("UP", 0, None), after);
+        throttles.update(0, &statistics("UP", 0, None), after);
         assert_eq!(
             throttles.explain_silence(false, after),
             Silence::Unexplained
@@ -182,10 +198,10 @@ mod tests {
         let start = Instant::now();
         let mut throttles = throttled_for(2000, start);
         let later = start + 50 * SECOND;
-        throttles.update(&statistics("UP", 1, None), later);
+        throttles.update(0, &statistics("UP", 1, None), later);
         let silence = throttles.explain_silence(false, later);
         assert!(matches!(silence, Silence::ProbablyThrottled(_)));
-        throttles.update(&statistics("UP", 1, Some(0)), later);
+        throttles.update(0, &statistics("UP", 1, Some(0)), later);
         assert_eq!(throttles.longest(), None);
     }
 
@@ -199,16 +215,25 @@ mod tests {
             ("CONNECT", 1, None, false),
         ] {
             let mut throttles = Throttles::default();
-            throttles.update(&statistics(state, records, response), Instant::now());
+            throttles.update(0, &statistics(state, records, response), Instant::now());
             assert_eq!(throttles.is_broker_busy(), is_busy, "{state} {response:?}");
         }
+    }
+
+    #[test]
+    fn throttle_of_one_client_outlasts_the_statistics_of_another() {
+        let start = Instant::now();
+        let mut throttles = throttled_for(2000, start);
+        throttles.update(1, &statistics("UP", 0, Some(0)), start + 50 * SECOND);
+        assert!(throttles.is_broker_busy());
+        assert_eq!(throttles.of_broker(7).unwrap().millis, 2000);
     }
 
     #[test]
     fn broker_that_is_down_does_not_throttle() {
         let start = Instant::now();
         let mut throttles = throttled_for(400_000, start);
-        throttles.update(&statistics("CONNECT", 1, None), start + SECOND);
+        throttles.update(0, &statistics("CONNECT", 1, None), start + SECOND);
         assert_eq!(
             throttles.explain_silence(false, start),
             Silence::Unexplained

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use super::super::ConfigReader;
 use super::settings::ClientSetting;
 use crate::model::HostPort;
+use crate::sink::kafka::SpreadOptions;
 
 /// The DNS suffixes of namespaces in each Azure cloud.
 const DOMAINS: [&str; 4] = [
@@ -19,7 +20,7 @@ const DOMAINS: [&str; 4] = [
 
 /// Defaults that explicit settings override. The service closes connections that are idle for four
 /// minutes or that send a request larger than 1,046,528 bytes.
-pub(super) const PRESET: [(&str, &str); 8] = [
+pub(super) const PRESET: [(&str, &str); 9] = [
     ("security.protocol", "sasl_ssl"),
     ("connections.max.idle.ms", "180000"),
     ("metadata.max.age.ms", "180000"),
@@ -29,6 +30,8 @@ pub(super) const PRESET: [(&str, &str); 8] = [
     ("topic.metadata.propagation.max.ms", "5000"),
     ("request.timeout.ms", "60000"),
     ("message.max.bytes", "1000000"),
+    // A namespace limits its connections, and further ones have not been measured there.
+    (SpreadOptions::MAX_CLIENTS, "1"),
 ];
 
 /// The time after which the service closes an idle connection.

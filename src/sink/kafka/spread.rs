@@ -1,0 +1,272 @@
+//! Adds clients to a producer while its requests queue for a broker.
+//!
+//! librdkafka sends one partition per request, on one connection per broker, and a broker answers a
+//! connection's requests in turn. With a replicated or distant broker, each busy partition therefore
+//! waits for all others. Further clients bring further connections, and `partitions` deals the
+//! partitions among them. This module can go once librdkafka combines partitions (its issue 1700).
+
+pub(super) mod extra_client;
+
+use std::time::{Duration, Instant};
+
+use tokio::task::JoinSet;
+
+use super::client::{KafkaClient, RecordClient};
+use crate::clock;
+use crate::model::{ExponentialBackoff, quantity, scale_interval};
+use crate::panics::{describe_task_error, inherit_watch};
+
+/// The number of requests that an idempotent client has in flight on one connection.
+const REQUESTS_PER_CONNECTION: usize = 5;
+/// The part of a connector's memory share that permits one extra client.
+const BYTES_PER_CLIENT: usize = 2 * 1024 * 1024;
+
+/// The time for which requests must have queued.
+const QUEUE_TIME: Duration = Duration::from_millis(300);
+/// How much more a time without a queue counts. The gathered records of a backlog queue briefly even
+/// for a broker that keeps up.
+const RELIEF_WEIGHT: u32 = 3;
+/// A broker that acknowledges nothing for longer is unhealthy, which more clients would not cure.
+const MAX_SILENCE: Duration = Duration::from_millis(500);
+
+/// The delays between two attempts to add clients.
+const FIRST_DELAY: Duration = Duration::from_secs(1);
+const MAX_DELAY: Duration = Duration::from_secs(600);
+
+/// The clients that were opened and have reached every leader, or why there are none.
+pub(crate) type OpenedClients = Result<Vec<Box<dyn RecordClient>>, String>;
+
+/// The settings for a producer's clients.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SpreadOptions {
+    pub(crate) max_clients: usize,
+    /// Whether clients are added even without a queue. This is for tests.
+    pub(crate) is_eager: bool,
+}
+
+impl SpreadOptions {
+    /// The option, and the property that carries it.
+    pub(crate) const MAX_CLIENTS: &str = "outboxd.kafka.max.clients";
+    pub(crate) const DEFAULT_MAX_CLIENTS: usize = 8;
+
+    pub(crate) const ONE_CLIENT: Self = Self {
+        max_clients: 1,
+        is_eager: false,
+    };
+}
+
+/// A request for further clients.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Demand {
+    /// The number of clients that there are, which is also the index of the next one.
+    pub(crate) clients: usize,
+    pub(crate) limit: usize,
+    is_eager: bool,
+}
+
+impl Demand {
+    fn is_queue(self, busy_partitions: usize) -> bool {
+        self.is_eager || busy_partitions > REQUESTS_PER_CONNECTION * self.clients
+    }
+
+    /// Returns how many further clients would help a broker that leads this many partitions in use.
+    fn missing_clients(self, partitions: usize, busy_partitions: usize) -> usize {
+        let useful = match self.is_queue(busy_partitions) {
+            true if self.is_eager => self.limit,
+            true => partitions.min(self.limit),
+            false => 0,
+        };
+        useful.saturating_sub(self.clients)
+    }
+}
+
+/// A producer's clients besides the first. None is removed before the producer is closed.
+pub(super) struct Spread {
+    options: SpreadOptions,
+    /// The number of clients that the options and the memory share permit.
+    limit: usize,
+    extra_clients: Vec<Box<dyn RecordClient>>,
+    queue: QueueTime,
+    opening: JoinSet<OpenedClients>,
+    delays: ExponentialBackoff,
+    next_attempt: Instant,
+}
+
+impl Spread {
+    pub(super) fn new(options: SpreadOptions) -> Self {
+        Self {
+            options,
+            limit: 1,
+            extra_clients: Vec::new(),
+            queue: QueueTime::default(),
+            opening: JoinSet::new(),
+            delays: ExponentialBackoff::new(FIRST_DELAY, MAX_DELAY),
+            next_attempt: clock::now(),
+        }
+    }
+
+    pub(super) fn extra_clients(&self) -> &[Box<dyn RecordClient>] {
+        &self.extra_clients
+    }
+
+    /// Returns the client with this index, unless that is the first.
+    pub(super) fn extra_client(&self, index: usize) -> Option<&dyn RecordClient> {
+        Some(&**self.extra_clients.get(index.checked_sub(1)?)?)
+    }
+
+    /// No client is added before the first call.
+    pub(super) fn set_memory_share(&mut self, bytes: usize) {
+        let affordable = 1 + bytes / BYTES_PER_CLIENT;
+        self.limit = match self.options.is_eager {
+            true => self.options.max_clients,
+            false => self.options.max_clients.min(affordable),
+        };
+    }
+
+    /// Takes the clients that have been opened, or starts to open some. Call this after each poll,
+    /// with whether that has brought acknowledgements. Never blocks.
+    pub(super) fn after_poll(&mut self, first: &impl KafkaClient, has_acknowledged: bool) {
+        if let Some(opened) = self.opening.try_join_next() {
+            self.add(opened.unwrap_or_else(|error| Err(describe_task_error(error))));
+            let partitions = &first.context().partitions;
+            partitions.set_extra_clients(self.extra_clients.len());
+        }
+
+        let demand = Demand {
+            clients: 1 + self.extra_clients.len(),
+            limit: self.limit,
+            is_eager: self.options.is_eager,
+        };
+        if !has_acknowledged || demand.clients >= demand.limit || !self.opening.is_empty() {
+            return;
+        }
+
+        let now = clock::now();
+        let context = first.context();
+        let is_queue = demand.is_queue(context.partitions.busy_partitions());
+        let has_lasted = self.queue.observe(is_queue, now) || demand.is_eager;
+        if has_lasted && now >= self.next_attempt && context.throttles().longest().is_none() {
+            self.opening.spawn(first.open_extra_clients(demand));
+        }
+    }
+
+    fn add(&mut self, opened: OpenedClients) {
+        self.queue = QueueTime::default();
+        self.next_attempt = clock::now() + scale_interval(self.delays.next_delay());
+
+        match opened {
+            Ok(clients) if clients.is_empty() => {}
+            Ok(clients) => {
+                self.extra_clients.extend(clients);
+                tracing::info!(
+                    "Requests queue for a broker, so the partitions are now spread over {} Kafka clients.",
+                    1 + self.extra_clients.len()
+                );
+            }
+            Err(reason) => tracing::info!(
+                "Requests queue for a broker, but delivery continues with {}, because further ones \
+                 do not work: {reason}. If the brokers limit connections, lower {}.",
+                quantity(
+                    1 + self.extra_clients.len(),
+                    "Kafka client",
+                    "Kafka clients"
+                ),
+                SpreadOptions::MAX_CLIENTS
+            ),
+        }
+    }
+
+    /// Closes the clients, and returns once their connections are closed. Each can take a while.
+    pub(super) fn close(&mut self) {
+        std::thread::scope(|scope| {
+            for mut client in self.extra_clients.drain(..) {
+                client.wait_until_unused();
+                // If no thread can be started, the client is dropped here.
+                let body = inherit_watch(move || drop(client));
+                let _ = std::thread::Builder::new().spawn_scoped(scope, body);
+            }
+        });
+    }
+}
+
+/// The recent time for which requests have queued while the brokers kept acknowledging.
+#[derive(Default)]
+struct QueueTime {
+    total: Duration,
+    /// The time of the latest acknowledgement, and whether it left a queue.
+    latest: Option<(Instant, bool)>,
+}
+
+impl QueueTime {
+    /// Notes an acknowledgement, and returns whether the queue has lasted.
+    fn observe(&mut self, is_queue: bool, now: Instant) -> bool {
+        if let Some((time, was_queue)) = self.latest.replace((now, is_queue)) {
+            let elapsed = now.saturating_duration_since(time);
+            self.total = if was_queue && is_queue && elapsed <= MAX_SILENCE {
+                QUEUE_TIME.min(self.total + elapsed)
+            } else {
+                self.total.saturating_sub(elapsed * RELIEF_WEIGHT)
+            };
+        }
+        self.total >= QUEUE_TIME
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Repeats acknowledgements, each after its milliseconds, and returns whether the queue ever lasts.
+    fn lasts(pattern: &[(u64, bool)]) -> bool {
+        let mut queue = QueueTime::default();
+        let mut now = Instant::now();
+        pattern.iter().cycle().take(1000).any(|(millis, is_queue)| {
+            now += Duration::from_millis(*millis);
+            queue.observe(*is_queue, now)
+        })
+    }
+
+    #[test]
+    fn only_a_healthy_broker_that_is_mostly_behind_has_a_lasting_queue() {
+        let (behind, caught_up) = ((5, true), (5, false));
+        for (case, pattern, expected) in [
+            ("steady", &[behind][..], true),
+            ("polled batches", &[behind, (200, true), caught_up], true),
+            ("keeps up", &[caught_up], false),
+            ("gathered", &[(40, true), behind, behind, caught_up], false),
+            ("stalling", &[behind, behind, (600, true)], false),
+        ] {
+            assert_eq!(lasts(pattern), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn clients_are_added_for_the_partitions_of_a_broker_with_a_queue() {
+        for (clients, partitions, busy, expected) in [
+            (1, 96, 5, 0),
+            (1, 96, 6, 7),
+            (1, 6, 6, 5),
+            (6, 96, 30, 0),
+            (6, 96, 31, 2),
+        ] {
+            let demand = Demand {
+                clients,
+                limit: 8,
+                is_eager: false,
+            };
+            assert_eq!(demand.missing_clients(partitions, busy), expected);
+        }
+    }
+
+    #[test]
+    fn memory_share_and_option_each_limit_the_clients() {
+        for (max_clients, mebibytes, expected) in [(8, 64, 8), (8, 6, 4), (8, 1, 1), (2, 64, 2)] {
+            let mut spread = Spread::new(SpreadOptions {
+                max_clients,
+                is_eager: false,
+            });
+            spread.set_memory_share(mebibytes << 20);
+            assert_eq!(spread.limit, expected);
+        }
+    }
+}

@@ -1,0 +1,303 @@
+//! librdkafka clients besides a producer's first, which report to the first one's context.
+//!
+//! A client gets records only after it has reached every leader in use, so that brokers which limit
+//! their connections delay nothing.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use rdkafka::client::OAuthToken;
+use rdkafka::config::RDKafkaLogLevel;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::message::DeliveryResult;
+use rdkafka::metadata::Metadata;
+use rdkafka::producer::{BaseProducer, Producer, ProducerContext, PurgeConfig};
+use rdkafka::{ClientConfig, ClientContext, Statistics};
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::{Demand, OpenedClients};
+use crate::panics::inherit_watch;
+use crate::sink::DeliveryFailure;
+use crate::sink::kafka::client::{KafkaRecord, RecordClient, Rejection};
+use crate::sink::kafka::context::DeliveryContext;
+use crate::sink::kafka::partitions::OrderedPartitioner;
+use crate::sink::kafka::{KafkaProducer, librdkafka};
+
+/// The threads of all extra clients in the process. Each thread has up to three open files. With
+/// these, 64 connectors stay within the limits that the manual gives.
+static THREADS: Semaphore = Semaphore::const_new(384);
+/// A client's threads besides one for each broker.
+const OWN_THREADS: usize = 2;
+/// The clients that are opened in addition and then closed. They show that the brokers still have
+/// room for the reader and the writer of positions.
+const SPARE_CLIENTS: usize = 2;
+/// The time in which the clients must reach the leaders. A shutdown can wait for it.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(in crate::sink::kafka) type ExtraProducer = BaseProducer<ExtraContext>;
+
+/// The partitions in use that one broker leads.
+struct Leader {
+    /// A topic and a partition by which a client can address this broker.
+    example: (String, i32),
+    partitions: usize,
+    busy_partitions: usize,
+}
+
+struct ExtraClient {
+    producer: Arc<ExtraProducer>,
+    _threads: SemaphorePermit<'static>,
+}
+
+/// Opens as many clients as would help, unless one of them fails. Blocks.
+pub(in crate::sink::kafka) fn open(
+    first: &Weak<KafkaProducer>,
+    config: &ClientConfig,
+    demand: Demand,
+) -> OpenedClients {
+    let deadline = Instant::now() + TIMEOUT;
+    let Some(first) = first.upgrade() else {
+        return Ok(Vec::new());
+    };
+    let metadata = first.client().fetch_metadata(None, TIMEOUT);
+    let context = Arc::clone(first.context());
+    drop(first);
+
+    // An outage or an election is reported elsewhere.
+    let Ok(metadata) = metadata else {
+        return Ok(Vec::new());
+    };
+    let leaders = find_leaders(&metadata, &context.partitions).unwrap_or_default();
+    let missing = |it: &Leader| demand.missing_clients(it.partitions, it.busy_partitions);
+    let count = leaders.iter().map(missing).max().unwrap_or_default();
+
+    let threads = u32::try_from(metadata.brokers().len() + OWN_THREADS).unwrap_or(u32::MAX);
+    let permits = Vec::from_iter((0..count).map_while(|_| THREADS.try_acquire_many(threads).ok()));
+    if permits.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let indexes = (demand.clients..).take(permits.len() + SPARE_CLIENTS);
+    let connect = |index| connect(config, &context, index, &leaders, deadline);
+    let producers = in_parallel(indexes, connect)?;
+
+    let clients = producers
+        .into_iter()
+        .zip(permits)
+        .map(|(producer, permit)| {
+            let producer = Arc::new(producer);
+            producer.context().is_in_use.store(true, Ordering::Relaxed);
+            context.extra_clients.lock().push(Arc::downgrade(&producer));
+            Box::new(ExtraClient {
+                producer,
+                _threads: permit,
+            }) as Box<dyn RecordClient>
+        });
+    Ok(clients.collect())
+}
+
+/// Returns the leaders of the partitions in use, or `None` if one of those has none.
+fn find_leaders(metadata: &Metadata, partitions: &OrderedPartitioner) -> Option<Vec<Leader>> {
+    let mut leaders = BTreeMap::new();
+    for topic in metadata.topics() {
+        for partition in topic.partitions() {
+            let Some(is_busy) = partitions.is_busy(topic.name(), partition.id()) else {
+                continue;
+            };
+
+            let id = u32::try_from(partition.leader()).ok()?;
+            let leader = leaders.entry(id).or_insert_with(|| Leader {
+                example: (topic.name().to_owned(), partition.id()),
+                partitions: 0,
+                busy_partitions: 0,
+            });
+            leader.partitions += 1;
+            leader.busy_partitions += usize::from(is_busy);
+        }
+    }
+    Some(leaders.into_values().collect())
+}
+
+/// Runs `connect` for each index on a thread of its own.
+fn in_parallel(
+    indexes: impl Iterator<Item = usize>,
+    connect: impl Fn(usize) -> Result<ExtraProducer, String> + Copy + Send,
+) -> Result<Vec<ExtraProducer>, String> {
+    std::thread::scope(|scope| {
+        let spawn = |index| {
+            let body = inherit_watch(move || connect(index));
+            std::thread::Builder::new().spawn_scoped(scope, body)
+        };
+        let threads = Vec::from_iter(indexes.map(spawn));
+
+        let results = threads.into_iter().map(|thread| {
+            let thread = thread.map_err(|error| error.to_string())?;
+            let failed = |_| Err("a client's thread has failed".to_owned());
+            thread.join().unwrap_or_else(failed)
+        });
+        results.collect()
+    })
+}
+
+/// Opens a client, and logs in to each leader by asking it for a partition's offsets.
+fn connect(
+    config: &ClientConfig,
+    shared: &Arc<DeliveryContext>,
+    index: usize,
+    leaders: &[Leader],
+    deadline: Instant,
+) -> Result<ExtraProducer, String> {
+    let context = ExtraContext {
+        shared: Arc::clone(shared),
+        index,
+        is_in_use: AtomicBool::new(false),
+    };
+    let producer = config.create_with_context(context);
+    let producer: ExtraProducer = producer.map_err(|error| error.to_string())?;
+
+    // A poll supplies the token, and discards the errors from before the client is in use.
+    let serve_events = || producer.poll(Duration::from_millis(1));
+    serve_events();
+    for leader in leaders {
+        let (topic, partition) = &leader.example;
+        let time_left = deadline.saturating_duration_since(Instant::now());
+        let client = producer.client();
+        let response = client.fetch_watermarks(topic, *partition, time_left);
+        response.map_err(|error| {
+            format!(
+                "the leader of partition {partition} of topic {topic} did not respond ({error})"
+            )
+        })?;
+    }
+
+    serve_events();
+    match producer.client().fatal_error() {
+        Some((_, reason)) => Err(reason),
+        None => Ok(producer),
+    }
+}
+
+/// Returns whether closing a stalled producer's extra clients could help a new producer that cannot
+/// connect: one of the open connections works, and shows a leader for each partition of `topic`. Blocks.
+pub(in crate::sink::kafka) fn may_exhaust_connections(
+    first: &Weak<KafkaProducer>,
+    topic: Option<&str>,
+    timeout: Duration,
+) -> bool {
+    let Some(context) = first.upgrade().map(|it| Arc::clone(it.context())) else {
+        return false;
+    };
+    let extra_clients = context.extra_clients.lock().clone();
+    if extra_clients.is_empty() {
+        return false;
+    }
+
+    let topic = topic.or(context.topic());
+    let timeout = timeout / u32::try_from(1 + extra_clients.len()).unwrap_or(u32::MAX);
+    let ask_first = || {
+        first
+            .upgrade()?
+            .client()
+            .fetch_metadata(topic, timeout)
+            .ok()
+    };
+    let ask = |it: &Weak<ExtraProducer>| it.upgrade()?.client().fetch_metadata(topic, timeout).ok();
+    let Some(metadata) = ask_first().or_else(|| extra_clients.iter().find_map(ask)) else {
+        return false;
+    };
+
+    metadata.topics().iter().all(|topic| {
+        let mut partitions = topic.partitions().iter();
+        topic.error().is_none() && partitions.all(|partition| partition.leader() >= 0)
+    })
+}
+
+impl RecordClient for ExtraClient {
+    fn produce(&self, record: KafkaRecord<'_>) -> Result<(), Rejection> {
+        self.producer.send(record).map_err(|(error, record)| {
+            use RDKafkaErrorCode::{UnknownPartition, UnknownTopic};
+            if matches!(
+                error.rdkafka_error_code(),
+                Some(UnknownPartition | UnknownTopic)
+            ) {
+                // The client takes in the response, although nobody waits for it.
+                let client = self.producer.client();
+                let _ = client.fetch_metadata(Some(record.topic), Duration::ZERO);
+            }
+            (error, record.headers)
+        })
+    }
+
+    fn poll(&self) {
+        self.producer.poll(Duration::ZERO);
+    }
+
+    fn purge(&self) {
+        self.producer
+            .purge(PurgeConfig::default().queue().inflight());
+    }
+
+    fn wait_until_unused(&mut self) {
+        librdkafka::wait_for_last_owner(&self.producer);
+    }
+
+    fn fatal_error(&self) -> Option<DeliveryFailure> {
+        let (code, reason) = self.producer.client().fatal_error()?;
+        Some(DeliveryFailure::from_producer_error(code, &reason))
+    }
+}
+
+/// Passes an extra client's callbacks on.
+pub(in crate::sink::kafka) struct ExtraContext {
+    shared: Arc<DeliveryContext>,
+    index: usize,
+    /// The problems of a client that is only being tried are not the producer's.
+    is_in_use: AtomicBool,
+}
+
+impl ExtraContext {
+    fn if_in_use(&self) -> Option<&DeliveryContext> {
+        let is_in_use = self.is_in_use.load(Ordering::Relaxed);
+        is_in_use.then_some(&self.shared)
+    }
+}
+
+impl ProducerContext for ExtraContext {
+    type DeliveryOpaque = usize;
+
+    fn delivery(&self, result: &DeliveryResult<'_>, opaque: usize) {
+        self.shared.delivery(result, opaque);
+    }
+}
+
+impl ClientContext for ExtraContext {
+    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
+
+    fn generate_oauth_token(
+        &self,
+        config: Option<&str>,
+    ) -> Result<OAuthToken, Box<dyn std::error::Error>> {
+        self.shared.generate_oauth_token(config)
+    }
+
+    fn stats(&self, statistics: Statistics) {
+        if let Some(shared) = self.if_in_use() {
+            shared.on_statistics(self.index, &statistics);
+        }
+    }
+
+    fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
+        if let Some(shared) = self.if_in_use() {
+            shared.log(level, facility, message);
+        }
+    }
+
+    fn error(&self, error: KafkaError, reason: &str) {
+        match self.if_in_use() {
+            Some(shared) => shared.error(error, reason),
+            None => tracing::debug!("Extra Kafka client: {error}: {reason}"),
+        }
+    }
+}
