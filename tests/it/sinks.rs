@@ -16,6 +16,7 @@ mod rabbitmq;
 mod rabbitmq_recordings;
 mod service_bus;
 mod service_bus_entities;
+mod several_clients;
 mod slow_broker;
 mod throttling;
 mod tls_resets;

@@ -182,6 +182,12 @@ impl Setup {
         self.set("database.sslmode", "disable");
     }
 
+    /// Makes the Kafka producer open all its clients, even if no requests queue.
+    pub fn use_several_kafka_clients(&mut self) {
+        let spread = ("OUTBOXD_TEST_SPREAD".to_owned(), "1".to_owned());
+        self.environment.push(spread);
+    }
+
     /// Connects to Kafka through `proxy`; see `DedicatedKafka::start_behind_proxy`.
     pub fn use_kafka_proxy(&mut self, proxy: &Proxy) {
         self.set_kafka_address(&proxy.address());

@@ -72,6 +72,8 @@ struct ProxyState {
     filter: Mutex<Option<StatementFilter>>,
     links: Mutex<Vec<Link>>,
     accepted: AtomicUsize,
+    connection_limit: AtomicUsize,
+    refused: AtomicUsize,
 }
 
 /// A handle to one proxied connection.
@@ -98,6 +100,8 @@ impl Proxy {
             filter: Mutex::new(None),
             links: Mutex::new(Vec::new()),
             accepted: AtomicUsize::new(0),
+            connection_limit: AtomicUsize::new(usize::MAX),
+            refused: AtomicUsize::new(0),
         });
         let accept_task = tokio::spawn(accept(listener, Arc::clone(&shared)));
         Self {
@@ -150,6 +154,16 @@ impl Proxy {
         *lock(&self.shared.fault) = fault;
     }
 
+    /// Closes each new connection while this many are open, like a broker's `max.connections.per.ip`.
+    pub fn set_connection_limit(&self, limit: usize) {
+        self.shared.connection_limit.store(limit, Ordering::Relaxed);
+    }
+
+    /// Returns the number of connections that were over the limit.
+    pub fn refused_count(&self) -> usize {
+        self.shared.refused.load(Ordering::Relaxed)
+    }
+
     /// Resets all existing connections. New connections are not affected.
     pub fn cut(&self) {
         for link in self.links() {
@@ -192,6 +206,12 @@ impl Link {
 async fn accept(listener: TcpListener, shared: Arc<ProxyState>) {
     loop {
         let (client, _) = listener.accept().await.expect("accept");
+        let open = lock(&shared.links).iter().filter(|it| it.is_open()).count();
+        if open >= shared.connection_limit.load(Ordering::Relaxed) {
+            shared.refused.fetch_add(1, Ordering::Relaxed);
+            continue;
+        }
+
         let fault = *lock(&shared.fault);
         let target = lock(&shared.target).clone();
         shared.accepted.fetch_add(1, Ordering::Relaxed);

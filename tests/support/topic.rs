@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use rdkafka::ClientConfig;
 use rdkafka::admin::{
-    AdminClient, AdminOptions, AlterConfig, NewTopic, ResourceSpecifier, TopicReplication,
+    AdminClient, AdminOptions, AlterConfig, NewPartitions, NewTopic, ResourceSpecifier,
+    TopicReplication,
 };
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -241,6 +242,23 @@ pub async fn create(kafka: &str, topic: &str, partitions: i32) {
 pub async fn create_replicated(kafka: &str, topic: &str, partitions: i32, replication_factor: i32) {
     let replication = TopicReplication::Fixed(replication_factor);
     create_topic(kafka, NewTopic::new(topic, partitions, replication)).await;
+}
+
+/// Adds partitions to a topic, so that it has this many.
+pub async fn set_partitions(kafka: &str, topic: &str, count: i32) {
+    let partitions = NewPartitions::new(topic, usize::try_from(count).unwrap());
+    let results = admin(kafka)
+        .create_partitions(&[partitions], &AdminOptions::new())
+        .await;
+    for result in results.expect("admin request should succeed") {
+        result.expect("add partitions");
+    }
+}
+
+/// Deletes a topic, and creates it with this many partitions.
+pub async fn recreate(kafka: &str, topic: &str, partitions: i32) {
+    delete(kafka, topic).await;
+    create(kafka, topic, partitions).await;
 }
 
 /// Writes a record with an idempotent producer. A broker that has just started briefly cannot

@@ -2,7 +2,8 @@
 //!
 //! A seeded fault schedule runs against a seeded workload, and three oracles check the result.
 //!
-//! `make chaos SEED=n MINUTES=m` starts a longer run. `BROKERS=3` injects leader changes instead.
+//! `make chaos SEED=n MINUTES=m` starts a longer run. `BROKERS=3` injects leader changes instead,
+//! and spreads the partitions over several clients.
 //! `BREAK=confirm-on-enqueue` makes outboxd violate the rule under test. `GAPS=1` also removes
 //! events from the stream, which outboxd must report along with a command that replays them.
 //! `GAPS=only` injects one gap of each kind and no other faults. `EXACTLY_ONCE=1` runs two replicas
@@ -161,6 +162,11 @@ impl ChaosRun {
             exit_code,
             log: full_log.join("--- log of the second replica\n"),
         }
+    }
+
+    /// Returns whether each partition is to have a Kafka client of its own.
+    const fn has_several_clients(&self) -> bool {
+        self.brokers > 1 && !self.is_exactly_once
     }
 
     fn required_faults(&self) -> usize {

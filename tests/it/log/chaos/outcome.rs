@@ -88,6 +88,9 @@ impl Outcome {
         if self.chaos_run.is_exactly_once {
             violations.extend(self.exactly_once_violations());
         }
+        if self.chaos_run.has_several_clients() && self.spread_producers() == 0 {
+            violations.push("no producer had several clients".to_owned());
+        }
         if self.premature_samples > 0 {
             violations.push(format!(
                 "{} LSNs confirmed prematurely",
@@ -122,6 +125,11 @@ impl Outcome {
         violations
     }
 
+    /// Returns how often a producer has added clients.
+    fn spread_producers(&self) -> usize {
+        self.log.matches("partitions are now spread over").count()
+    }
+
     fn exactly_once_violations(&self) -> Vec<String> {
         let mut violations = Vec::from_iter(exactly_once::find_fallback(&self.log));
         if self.sequence_verdict.duplicates > 0 {
@@ -142,7 +150,7 @@ impl Outcome {
         println!(
             "seed {}: {} faults in {:.0?}, {} events in {} transactions, missing {}, unexpected {}, \
              out of order {}, confirmed prematurely in {} of {} samples, duplicates {}, restarts {}, \
-             replayed {}, caught up in {:.1?}; to reproduce: {}",
+             replayed {}, clients added {} times, caught up in {:.1?}; to reproduce: {}",
             self.chaos_run.seed,
             self.faults.effective(),
             self.duration,
@@ -160,6 +168,7 @@ impl Outcome {
             self.sequence_verdict.duplicates,
             self.exit_counts.values().sum::<usize>(),
             self.replayed,
+            self.spread_producers(),
             self.catch_up_time,
             self.chaos_run
         );

@@ -81,6 +81,10 @@ impl Testbed {
             if run.is_exactly_once {
                 exactly_once::enable(&mut setup, &database);
             }
+            if run.has_several_clients() {
+                setup.use_several_kafka_clients();
+                setup.set("outboxd.kafka.max.clients", &PARTITIONS.to_string());
+            }
             setup.with_bootstrap_override()
         };
         let setup = new_setup();

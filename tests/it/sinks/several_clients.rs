@@ -1,0 +1,225 @@
+//! A connector spreads its partitions over several Kafka clients while requests queue for a broker.
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::Duration;
+
+use outboxd::sink::partition_of;
+
+use crate::support::database::TestDatabase;
+use crate::support::eventually;
+use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::proxy::{Fault, Proxy};
+use crate::support::services::{DedicatedKafka, Services};
+use crate::support::topic::{self, Record};
+use crate::support::workload::{Anomalies, Workload, verify_delivery};
+
+/// The default of `outboxd.kafka.max.clients`. Each client has one connection to the one broker.
+const CLIENTS: usize = 8;
+const PARTITIONS: i32 = 24;
+const ROUND_TRIP: Duration = Duration::from_millis(20);
+
+/// A connector whose broker is behind a proxy, and the topic of its workload.
+struct Site {
+    database: TestDatabase,
+    setup: Setup,
+    topic: String,
+    proxy: Proxy,
+    _kafka: DedicatedKafka,
+}
+
+impl Site {
+    async fn new() -> Self {
+        let (kafka, proxy) = DedicatedKafka::borrow_behind_proxy().await;
+        let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+        let topic = format!("{}.load.events", database.name);
+        topic::create(&kafka.address(), &topic, PARTITIONS).await;
+
+        let mut setup = Setup::new(&database);
+        setup.use_kafka_proxy(&proxy);
+        setup.set("producer.override.statistics.interval.ms", "500");
+        Self {
+            database,
+            setup,
+            topic,
+            proxy,
+            _kafka: kafka,
+        }
+    }
+
+    fn kafka(&self) -> &str {
+        &self.database.services.kafka
+    }
+
+    /// Starts a connector that has all its clients, and a workload.
+    async fn start_with_all_clients(&mut self) -> (Outboxd, Workload) {
+        self.setup.use_several_kafka_clients();
+        let outboxd = self.setup.start().await;
+        let load = Workload::start_throttled(&self.database, 1).await;
+        self.wait_for_clients(&outboxd).await;
+        (outboxd, load)
+    }
+
+    /// Waits until the spare clients are gone, and the others have had records to send.
+    async fn wait_for_clients(&self, outboxd: &Outboxd) {
+        let has_all = async || (count_clients(outboxd) == CLIENTS).then_some(());
+        eventually("all clients are open", has_all).await;
+        self.wait_for_more_records().await;
+    }
+
+    async fn wait_for_more_records(&self) {
+        let target = topic::count(self.kafka(), &self.topic) + 500;
+        let has_more = async || (topic::count(self.kafka(), &self.topic) >= target).then_some(());
+        eventually("further records arrive", has_more).await;
+    }
+
+    /// Waits until a new event of `key` is in the partition that it has among `count`.
+    async fn wait_until_placed(&self, key: &str, count: u32) {
+        let is_placed = async || {
+            let id = insert(&self.database, key).await;
+            self.database.wait_until_confirmed().await;
+            let records = topic::read_all(self.kafka(), &self.topic);
+            let record = records.iter().rfind(|record| record.id() == id)?;
+            (Some(record.partition.unsigned_abs()) == partition_of(key.as_bytes(), count))
+                .then_some(())
+        };
+        eventually("the key has its new partition", is_placed).await;
+    }
+}
+
+/// Inserts an event into the workload's topic, and returns its ID.
+async fn insert(database: &TestDatabase, key: &str) -> String {
+    let sql = format!(
+        "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
+         VALUES (gen_random_uuid(), 'load', '{key}', 'Placed', '{{}}') RETURNING id::text"
+    );
+    database.query_text(&sql).await.unwrap()
+}
+
+/// Returns the number of librdkafka clients in the process, each of which has one main thread.
+fn count_clients(outboxd: &Outboxd) -> usize {
+    let threads = std::fs::read_dir(format!("/proc/{}/task", outboxd.pid())).unwrap();
+    let names = threads.filter_map(|it| std::fs::read_to_string(it.ok()?.path().join("comm")).ok());
+    names.filter(|name| name.trim() == "rdk:main").count()
+}
+
+/// Returns a key whose partition among `more` does not exist among `fewer`.
+fn key_beyond(fewer: u32, more: u32) -> String {
+    let is_beyond = |key: &String| partition_of(key.as_bytes(), more) >= Some(fewer);
+    let mut keys = (0..1000).map(|number| format!("moved-{number}"));
+    keys.find(is_beyond).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn distant_broker_gets_more_clients_only_under_load_and_no_duplicates() {
+    let site = Site::new().await;
+    site.proxy.set_fault(Fault::Delayed(ROUND_TRIP));
+    let mut outboxd = site.setup.start().await;
+    for number in 0..20 {
+        site.database.insert_event(&number.to_string(), "{}").await;
+        site.database.wait_until_confirmed().await;
+    }
+    assert_eq!(count_clients(&outboxd), 1);
+
+    let load = Workload::start(&site.database, 1).await;
+    site.wait_for_clients(&outboxd).await;
+    let (_, anomalies) = load.finish_and_verify(&site.database).await;
+    assert_eq!(anomalies, Anomalies::default());
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn polled_backlog_gets_more_clients() {
+    let mut site = Site::new().await;
+    site.setup.use_polling();
+    site.proxy.set_fault(Fault::Delayed(ROUND_TRIP));
+    let outboxd = site.setup.start().await;
+
+    let has_all = async || {
+        let sql = "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
+                   SELECT gen_random_uuid(), 'load', n::text, 'Polled', '{}' FROM generate_series(1, 500) n
+                   WHERE (SELECT count(*) FROM outbox) < 5000";
+        site.database.execute(sql).await;
+        (count_clients(&outboxd) >= CLIENTS).then_some(())
+    };
+    eventually("all clients are open", has_all).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_reach_added_partitions_after_their_earlier_events() {
+    const MORE: i32 = 31;
+    let mut site = Site::new().await;
+    let refresh = "producer.override.topic.metadata.refresh.interval.ms";
+    site.setup.set(refresh, "2000");
+    let (outboxd, load) = site.start_with_all_clients().await;
+
+    topic::set_partitions(site.kafka(), &site.topic, MORE).await;
+    let has_reached_all = async || {
+        let records = topic::read_all(site.kafka(), &site.topic);
+        let used: HashSet<i32> = records.iter().map(|record| record.partition).collect();
+        (used.len() == MORE as usize).then_some(())
+    };
+    eventually("every partition has records", has_reached_all).await;
+    site.wait_for_more_records().await;
+    let (committed, mut records) = load.finish_and_read(&site.database).await;
+
+    // Each key's former partition comes first, so a key that returned to it would be out of order.
+    let is_moved = |record: &Record| {
+        let former = partition_of(record.key_text().as_bytes(), PARTITIONS.unsigned_abs());
+        former != Some(record.partition.unsigned_abs())
+    };
+    records.sort_by_key(is_moved);
+    assert_eq!(verify_delivery(&committed, &records), Anomalies::default());
+
+    let moved = records.iter().filter(|record| is_moved(record));
+    let moved: BTreeMap<_, _> = moved.map(|it| (it.key_text(), it.partition)).collect();
+    for (key, partition) in moved {
+        let expected = partition_of(key.as_bytes(), MORE.unsigned_abs());
+        assert_eq!(Some(partition.unsigned_abs()), expected, "{key}");
+    }
+    assert_eq!(
+        outboxd.metric("outboxd_poison_events_total").await,
+        Some(0.0)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_follow_a_topic_that_is_recreated_with_fewer_partitions() {
+    const FEWER: i32 = 5;
+    let mut site = Site::new().await;
+    let refresh = "producer.override.topic.metadata.refresh.interval.ms";
+    site.setup.set(refresh, "1000");
+    site.setup
+        .set("producer.override.allow.auto.create.topics", "false");
+    let (outboxd, load) = site.start_with_all_clients().await;
+    load.finish(&site.database).await;
+    site.database.wait_until_confirmed().await;
+
+    topic::recreate(site.kafka(), &site.topic, FEWER).await;
+    let key = key_beyond(FEWER.unsigned_abs(), PARTITIONS.unsigned_abs());
+    site.wait_until_placed(&key, FEWER.unsigned_abs()).await;
+    assert_eq!(
+        outboxd.metric("outboxd_poison_events_total").await,
+        Some(0.0)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn broker_that_limits_connections_gets_every_event() {
+    let mut site = Site::new().await;
+    let (outboxd, load) = site.start_with_all_clients().await;
+
+    // Half of the clients cannot come back, and the others leave no room for a new one.
+    site.proxy.set_connection_limit(CLIENTS / 2);
+    site.proxy.cut();
+    let is_replaced = async || (count_clients(&outboxd) == 1).then_some(());
+    eventually("the producer is replaced", is_replaced).await;
+
+    // The new producer tries further clients too.
+    let refusals = site.proxy.refused_count();
+    let has_tried = async || (site.proxy.refused_count() > refusals).then_some(());
+    eventually("further clients are refused", has_tried).await;
+    site.wait_for_more_records().await;
+
+    let (_, anomalies) = load.finish_and_verify(&site.database).await;
+    assert_eq!((anomalies.missing, anomalies.out_of_order), (0, 0));
+}
