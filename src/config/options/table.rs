@@ -610,7 +610,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     client("compression.codec", "none", Honoured, "Alias for compression.type."),
     client("compression.level", "-1", Honoured, "Compression level, from 0 to 12 depending on the codec. -1 uses the codec's default."),
     client("linger.ms", "0", Honoured, "Time to wait for more records before a batch is sent, up to 900000. The Java client's default is 5."),
-    client("batch.size", "1000000", Honoured, "Maximum batch size in bytes. The Java client's default is 16384."),
+    client("batch.size", "1000000", Honoured, "Maximum batch size in bytes. A value from 16384, the Java client's default, to 1000000 has no effect, because here it would limit a whole request."),
     client("batch.num.messages", "10000", Honoured, "Maximum number of records per batch."),
     client("sticky.partitioning.linger.ms", "10", Honoured, "How long records without a key are sent to the same partition."),
     client("message.max.bytes", "1048576", Honoured, "Maximum request size in bytes. Larger records are rejected."),

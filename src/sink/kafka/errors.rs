@@ -164,7 +164,7 @@ fn classify(code: RDKafkaErrorCode) -> Classification {
         ),
         TopicAuthorizationFailed => blocked("; grant the client Write and Describe on the topic"),
         MessageBatchTooLarge => {
-            blocked("; increase the topic's segment.bytes or reduce batch.size")
+            blocked("; increase the topic's segment.bytes or reduce max.request.size")
         }
         UnsupportedForMessageFormat => blocked(
             "; idempotent producers and headers require a topic with message.format.version 0.11 or newer",

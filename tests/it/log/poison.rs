@@ -174,6 +174,32 @@ async fn oversized_batch_is_resent_in_smaller_batches() {
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn java_batch_size_yields_to_the_limit_of_the_topic() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let kafka = &database.services.kafka;
+    let topic = format!("{}.claim.events", database.name);
+    topic::create_with_max_message_bytes(kafka, &topic, "40000").await;
+    let mut setup = Setup::new(&database);
+    setup.set("producer.override.batch.size", "16384");
+    // Allow enough time for batches to grow.
+    setup.set("producer.override.linger.ms", "100");
+    let mut outboxd = setup.start().await;
+    let write = "INSERT INTO outbox
+        SELECT gen_random_uuid(), 'claim', 'k', 't', jsonb_build_object('n', n, 'filler', repeat('x', 1500))
+        FROM generate_series(1, 200) AS n";
+    database.execute(write).await;
+    database.wait_until_confirmed().await;
+
+    let first = deduplicate(numbers(&topic::read_all(kafka, &topic)));
+    assert_eq!(first, (1..=200).collect::<Vec<_>>());
+    assert!(
+        outboxd.reconnects().await > 0,
+        "a batch should have exceeded the topic's limit, and therefore 16384 bytes"
+    );
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+}
+
 /// The producer enforces its own limit before sending, so no event in flight is resent.
 #[tokio::test(flavor = "multi_thread")]
 async fn record_over_producer_limit_is_detected_before_sending() {

@@ -1,7 +1,14 @@
 //! Translates values that the Java client and librdkafka interpret differently.
 
+use std::ops::Range;
+
 use super::ciphers;
 use crate::config::resolve::stores::pem;
+
+/// The values of `batch.size` from Java's default to librdkafka's. In Java they limit one partition's
+/// part of a request, but librdkafka's request has only one partition, so they would throttle it. A
+/// smaller value is a deliberate limit in either client.
+const JAVA_BATCH_SIZES: Range<u64> = 16_384..1_000_000;
 
 /// Returns the librdkafka name and value for a setting, or `None` if the setting has no effect.
 pub(super) fn translate<'n>(name: &'n str, text: &str, codec: &str) -> Option<(&'n str, String)> {
@@ -25,6 +32,8 @@ pub(super) fn translate<'n>(name: &'n str, text: &str, codec: &str) -> Option<(&
         "receive.buffer.bytes" => ("socket.receive.buffer.bytes", text.to_owned()),
         // In Java, 0 disables batching.
         "batch.size" if text == "0" => (name, "1".to_owned()),
+        // If a topic has a lower limit, `sink/kafka/oversized_batch.rs` finds it.
+        "batch.size" if text.parse().is_ok_and(|it| JAVA_BATCH_SIZES.contains(&it)) => return None,
         // In Java, a negative value disables the idle timeout.
         "connections.max.idle.ms" if text.starts_with('-') => (name, "0".to_owned()),
         // The value used by clients before 2.6.
@@ -96,6 +105,10 @@ mod tests {
                 Some(("connections.max.idle.ms", "0")),
             ),
             ("batch.size", "0", Some(("batch.size", "1"))),
+            ("batch.size", "16383", Some(("batch.size", "16383"))),
+            ("batch.size", "16384", None),
+            ("batch.size", "524288", None),
+            ("batch.size", "2000000", Some(("batch.size", "2000000"))),
             ("client.id", "", None),
             (
                 "security.protocol",
