@@ -7,6 +7,7 @@ use super::DeliveryOptions;
 use super::options::names::BUDGET;
 use super::reader::ConfigReader;
 
+pub(super) const QUEUE_SIZE: &str = "max.queue.size";
 pub(super) const QUEUE_BYTES: &str = "max.queue.size.in.bytes";
 
 /// The limit on bytes in flight if neither the connector nor its share sets another.

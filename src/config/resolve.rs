@@ -41,7 +41,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::dialect::KeyConvention;
-use super::memory::MemorySettings;
+use super::memory::{MemorySettings, QUEUE_SIZE};
 use super::options::names::MODE;
 use super::raw::RawConfig;
 use super::reader::ConfigReader;
@@ -195,6 +195,7 @@ pub(super) fn resolve(
         sink: driver,
         transactions: None,
         delivery: delivery?,
+        can_grow_window: false,
         on_fatal: on_fatal?,
         poison: poison?,
         gap_audit,
@@ -212,7 +213,18 @@ pub(super) fn resolve(
     };
     let mut config = source.with_common(common);
     exactly_once::apply(reader, &mut config);
+    config.common_mut().can_grow_window = can_grow_window(reader, &config);
     Some(config)
+}
+
+/// Returns whether the connector sends a log at least once, with the default `max.queue.size`, to a
+/// sink that gains from a larger one.
+fn can_grow_window(reader: &ConfigReader<'_>, config: &Connector) -> bool {
+    let queue_size = reader.configured_value(QUEUE_SIZE);
+    queue_size.is_none_or(str::is_empty)
+        && config.source().polled().is_none()
+        && config.transactions.is_none()
+        && config.sink.capabilities().gains_from_larger_window
 }
 
 /// Resolves `outboxd.topic.map`. The outer `None` means that a problem was reported.
@@ -237,9 +249,7 @@ fn delivery(reader: &mut ConfigReader<'_>) -> Option<DeliveryOptions> {
     const MAX_QUEUE_SIZE: u64 = 2_147_483_647;
     /// The upper limit, which corresponds to 32 MB of memory (rule R5).
     const MAX_RESUME_TRANSACTIONS: u64 = 1_000_000;
-    let events = reader
-        .number("max.queue.size", 1..=MAX_QUEUE_SIZE)
-        .map(count);
+    let events = reader.number(QUEUE_SIZE, 1..=MAX_QUEUE_SIZE).map(count);
     let memory = MemorySettings::read(reader);
     let resume_transactions = reader
         .number("outboxd.resume.transactions", 0..=MAX_RESUME_TRANSACTIONS)

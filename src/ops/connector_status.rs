@@ -54,6 +54,8 @@ struct StatusInner {
     control: Control,
     skips: Skips,
     limits: AssignedLimits,
+    /// The limits that apply now, which differ from those while the window has grown.
+    published_limits: AssignedLimits,
     counters: ActivityCounters,
     recent_errors: Mutex<RecentErrors>,
     interruptions: Mutex<Interruptions>,
@@ -94,6 +96,7 @@ impl ConnectorStatus {
             control: Control::default(),
             skips: Skips::default(),
             limits: AssignedLimits::default(),
+            published_limits: AssignedLimits::default(),
             counters: ActivityCounters::default(),
             info,
             class,
@@ -160,7 +163,18 @@ impl ConnectorStatus {
     /// Replaces the configured limits on events and bytes in flight, while the connector runs.
     pub(crate) fn assign_limits(&self, events: usize, bytes: usize) {
         self.shared.limits.set(events, bytes);
+        self.publish_limits(events, bytes);
+    }
+
+    /// Shows the limits on events and bytes in flight that apply now.
+    pub(crate) fn publish_limits(&self, events: usize, bytes: usize) {
+        self.shared.published_limits.set(events, bytes);
         self.shared.metrics.set_limits(events, bytes);
+    }
+
+    /// Returns the limits that were last published, if any.
+    pub(crate) fn published_limits(&self) -> Option<(usize, usize)> {
+        self.shared.published_limits.get()
     }
 
     /// Returns the limits on events and bytes in flight, if they replace the configured ones.

@@ -319,7 +319,7 @@ impl ConnectorStatus {
             in_flight_events,
             in_flight_bytes,
             in_flight_events_limit: self
-                .assigned_limits()
+                .published_limits()
                 .map_or(info.max_events, |(events, _)| events),
             oldest_unacknowledged_seconds: oldest.unwrap_or_default().as_secs_f64(),
             confirmed_lsn: self.counters().confirmed().map(|lsn| lsn.to_string()),

@@ -10,7 +10,8 @@
 //!
 //! - `connection` holds the open sink, and `report_wait` decides when to poll it for reports.
 //! - `checkpoint` defines the positions and transactions of any source.
-//! - `limits` follows the connector's share of the memory budget.
+//! - `limits` follows the connector's share of the memory budget, within which `growth` enlarges
+//!   the window for a distant broker.
 //! - `gather` lets the sink's batches grow during a backlog.
 //! - `resume` remembers what was sent on earlier connections to the source.
 //! - `high_water` tells progress from repetition.
@@ -41,6 +42,7 @@ mod connection;
 pub(super) mod dead_letter;
 pub(super) mod exactly_once;
 mod gather;
+mod growth;
 mod health;
 pub(super) mod heartbeat;
 mod high_water;
@@ -77,6 +79,7 @@ use blockers::Blockers;
 use broker_health::BrokerHealth;
 use connection::SinkConnection;
 use gather::Gathering;
+use growth::WindowGrowth;
 use high_water::HighWaterMark;
 use isolation::{Isolation, RowPosition};
 use monitoring::Monitoring;
@@ -103,6 +106,8 @@ pub(super) struct Delivery {
     connection: SinkConnection,
     window: AckWindow<Checkpoint>,
     limits: DeliveryOptions,
+    /// `None` if the window keeps its configured size.
+    growth: Option<WindowGrowth>,
     deferred: Option<DeferredRecord>,
     gathering: Option<Gathering>,
     report_wait: ReportWait,

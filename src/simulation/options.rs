@@ -155,6 +155,8 @@ pub(super) struct Options {
     pub(super) max_attempts: i32,
     pub(super) max_events: usize,
     pub(super) max_bytes: usize,
+    /// Whether `max_events` is a default, which can grow, rather than the user's choice.
+    pub(super) has_default_window: bool,
     pub(super) has_uuids: bool,
     pub(super) partitions: u8,
     /// The number of clients that a Kafka producer opens as soon as it can.
@@ -197,6 +199,7 @@ impl Options {
             max_attempts: 3,
             max_events: 64,
             max_bytes: 1 << 20,
+            has_default_window: false,
             has_uuids: true,
             partitions: 3,
             max_clients: 1,
@@ -211,6 +214,10 @@ impl Options {
 
     pub(super) const fn is_polled(&self) -> bool {
         matches!(self.source, Source::Table(_))
+    }
+
+    pub(super) fn can_grow_window(&self) -> bool {
+        self.has_default_window && self.sink == Sink::Kafka && !self.is_polled()
     }
 
     /// Returns whether the connector would publish the second table once that is created.
@@ -265,6 +272,7 @@ impl Options {
 
         config.delivery.max_queue_size = self.max_events;
         config.delivery.max_queue_bytes = self.max_bytes;
+        config.can_grow_window = self.can_grow_window();
         config.delivery.shutdown_timeout = SHUTDOWN_TIMEOUT;
         if self.has_dead_letters {
             config.poison = PoisonPolicy::DeadLetter(TopicName::new(DEAD_LETTER_TOPIC).unwrap());

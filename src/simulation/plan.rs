@@ -82,6 +82,7 @@ fn choose_options(rng: &mut Rng, seed: u64) -> Options {
         max_attempts: rng.i32(1..=3),
         max_events: pick(rng, &[1, 3, 8, 64, 64]),
         max_bytes: pick(rng, &[600, 2000, 1 << 20]),
+        has_default_window: !seed.is_multiple_of(3),
         has_uuids,
         partitions: rng.u8(1..=4),
         max_clients: if sink == Kafka && seed % 7 < 4 { 4 } else { 1 },

@@ -159,6 +159,7 @@ pub(super) fn harmless_faults(options: Options) -> Vec<Vec<Fault>> {
 fn promises(options: Options, faults: &BTreeSet<Fault>) -> Promises {
     let is_exactly_once = options.sink == Sink::ExactlyOnce;
     let has_all_faults = |group: &Vec<Fault>| faults.iter().all(|fault| group.contains(fault));
+    let growth = if options.can_grow_window() { 4 } else { 1 };
     Promises {
         has_key_order: options.source != Source::Table(Instances::Any),
         has_one_queue: options.sink == Sink::Queued && options.has_exchanges,
@@ -167,7 +168,7 @@ fn promises(options: Options, faults: &BTreeSet<Fault>) -> Promises {
         has_no_duplicates: is_exactly_once || harmless_faults(options).iter().any(has_all_faults),
         keeps_unsent_rows: !options.is_polled(),
         // One transaction is read while another is committed.
-        max_events: options.max_events * if is_exactly_once { 2 } else { 1 },
+        max_events: options.max_events * if is_exactly_once { 2 } else { growth },
         max_bytes: options.max_bytes,
     }
 }

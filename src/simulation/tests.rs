@@ -27,6 +27,7 @@ mod shutdown;
 mod stores;
 mod takeovers;
 mod wal;
+mod window;
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -159,6 +159,8 @@ pub(crate) struct Capabilities {
     pub(crate) has_destinations: bool,
     /// Whether [`SinkDriver::records`] succeeds.
     pub(crate) stores_records: bool,
+    /// Whether more records in flight make the requests larger, and so raise the rate.
+    pub(crate) gains_from_larger_window: bool,
     /// Tells whether the sink treats two header names as the same header.
     pub(crate) is_same_header: fn(&str, &str) -> bool,
     /// Whether the broker can drop a message whose ID it has already seen.
@@ -181,6 +183,7 @@ impl Capabilities {
             naming: Naming::Kafka,
             has_destinations: false,
             stores_records: false,
+            gains_from_larger_window: false,
             is_same_header: |first, second| first == second,
             deduplicates_by_message_id: false,
             has_correlation_id: false,

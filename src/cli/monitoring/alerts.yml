@@ -237,7 +237,7 @@ groups:
             unavailable, or the database committed a large transaction.
           action: >-
             Compare rate(outboxd_events_delivered_total[5m]) with its usual value, and check
-            outboxd_in_flight_events: if it has reached max.queue.size, the broker is the bottleneck.
+            outboxd_in_flight_events: if it has reached its limit, the broker is the bottleneck.
 
       - alert: OutboxdNoProgress
         expr: >-

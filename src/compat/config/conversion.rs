@@ -108,6 +108,7 @@ impl From<&Common> for Settings {
             sink,
             transactions,
             delivery: common.delivery,
+            can_grow_window: false,
             on_fatal: common.on_fatal,
             null_headers: common.null_headers,
             null_values: common.null_values,

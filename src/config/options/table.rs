@@ -524,7 +524,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     connector("heartbeat.topics.prefix", "__debezium-heartbeat", POSTGRES, Honoured, "Former name for topic.heartbeat.prefix. Debezium 2 and later ignore it, so it causes a warning."),
 
     // Throughput, error handling and operations.
-    connector("max.queue.size", "8192", ALL, Honoured, "Maximum number of events in flight between the database and the broker."),
+    connector("max.queue.size", "8192", ALL, Honoured, "Maximum number of events in flight between the database and the broker. Unless this is set, it grows to at most 32768 while a log waits for a healthy Kafka broker, except with exactly-once delivery."),
     connector("max.queue.size.in.bytes", "0", ALL, Honoured, "Maximum number of bytes in flight. 0 means 64 MiB, or the connector's share of outboxd.memory.budget.bytes if that is less."),
     connector("queue.provider.type", "memory", ALL, NoEffect("events in flight are kept in memory, limited by max.queue.size"), "Storage type of Debezium's event queue."),
     connector("max.batch.size", "2048", ALL, Better("events are forwarded as they arrive"), "Maximum number of events per batch."),

@@ -106,6 +106,28 @@ fn load_queue_limits(files: &[&[(&str, &str)]]) -> (Vec<usize>, Vec<String>) {
 }
 
 #[test]
+fn only_the_default_window_from_a_log_to_kafka_can_grow() {
+    use crate::model::SourceKind::*;
+
+    let exactly_once = [("name", "shop"), ("exactly.once.support", "required")];
+    for (source, changes, can_grow) in [
+        (PostgresLog, &[][..], true),
+        (MySqlBinlog, &[], true),
+        (SqlServerCdc, &[], true),
+        (PostgresLog, &[(QUEUE_BYTES, "1000000")], true),
+        (PostgresLog, &[("max.queue.size", "8192")], false),
+        (PostgresLog, &exactly_once, false),
+        (PostgresLog, &[("outboxd.sink.type", "stdout")], false),
+        (PostgresPoll, &[], false),
+        (Cosmos, &[], false),
+    ] {
+        let fixture = super::sources::connector(source, changes);
+        let config = fixture.load().unwrap().config;
+        assert_eq!(config.can_grow_window, can_grow, "{source:?} {changes:?}");
+    }
+}
+
+#[test]
 fn default_budget_is_divided_equally() {
     for (connectors, events) in [(1, 8192), (2, 8192), (8, 4096), (32, 1024)] {
         let (configs, warnings) = load_minimal(&vec![&[POLLING][..]; connectors]).unwrap();

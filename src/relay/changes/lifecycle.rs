@@ -52,7 +52,8 @@ impl<'c> ChangeRelay<'c> {
             source,
             context,
             run_id: new_run_id().to_string(),
-            producer: Producer::new(&context.config.sink),
+            producer: Producer::new(&context.config.sink)
+                .with_window_growth(context.config.can_grow_window),
             progress: None,
             obstacle: None,
             has_started: false,

@@ -22,6 +22,7 @@ impl Delivery {
         }
 
         self.take_reports();
+        self.resize_window(now);
         self.apply_reports()?;
         let has_progressed = self.track_progress();
         self.forget_acknowledged();

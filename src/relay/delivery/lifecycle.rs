@@ -35,6 +35,8 @@ pub(super) struct Inheritance {
     probe_schedule: ProbeSchedule,
     /// See [`ReplacementRule::stalls`].
     stalls: u32,
+    /// See [`Settings::can_grow_window`](crate::config::Settings::can_grow_window).
+    pub(super) can_grow_window: bool,
 }
 
 impl Delivery {
@@ -66,6 +68,7 @@ impl Delivery {
         let mut delivery = Self {
             window: AckWindow::new(window_limits(limits, connection.exactly_once.is_some())),
             limits: *limits,
+            growth: None,
             deferred: None,
             gathering: None,
             report_wait: ReportWait::new(connection.reports.clone(), broker_health.clone()),
@@ -87,6 +90,7 @@ impl Delivery {
             status,
         };
         delivery.update_limits();
+        delivery.reset_window(inherited.can_grow_window);
         delivery
     }
 
@@ -182,6 +186,7 @@ impl Delivery {
             skipped: take(&mut self.blockers.skipped),
             probe_schedule: self.connection.probe_schedule.clone(),
             stalls: self.replacement.stalls,
+            can_grow_window: self.growth.is_some(),
         }
     }
 
@@ -203,7 +208,9 @@ impl Delivery {
     }
 
     /// Closes the producer. Undelivered records are discarded and will be read again.
-    pub(crate) async fn close(self) {
+    pub(crate) async fn close(mut self) {
+        self.update_limits();
+        self.reset_window(false);
         self.status.set_in_flight(0, 0, None);
         self.connection.close().await;
     }

@@ -1,11 +1,15 @@
-//! The limits on events in flight, which a worker changes while the connector runs (rule R5).
+//! The limits on events in flight, which a worker or a backlog changes at run time (rule R5).
 
-use super::Delivery;
+use std::time::Instant;
+
 use super::ack::Limits;
+use super::growth::WindowGrowth;
+use super::{Checkpoint, Delivery};
+use crate::clock;
 use crate::config::DeliveryOptions;
 
 impl Delivery {
-    /// Returns the limits that apply now.
+    /// Returns the limits that apply now, without any growth of the window.
     pub(in crate::relay) fn limits(&self) -> DeliveryOptions {
         self.limits
     }
@@ -27,10 +31,53 @@ impl Delivery {
             return;
         };
 
-        self.limits.max_queue_size = events;
-        self.limits.max_queue_bytes = bytes;
+        if (events, bytes) != (self.limits.max_queue_size, self.limits.max_queue_bytes) {
+            self.limits.max_queue_size = events;
+            self.limits.max_queue_bytes = bytes;
+            self.reset_window(self.growth.is_some());
+        }
+    }
+
+    /// Gives the window its configured size, and decides whether it can grow from there.
+    pub(super) fn reset_window(&mut self, can_grow: bool) {
         let limits = window_limits(&self.limits, self.is_transactional());
         self.window.set_limits(limits);
+        self.growth = can_grow.then(|| WindowGrowth::new(limits, clock::now()));
+        self.status
+            .publish_limits(self.limits.max_queue_size, self.limits.max_queue_bytes);
+    }
+
+    /// Records that an event has to wait for room in the window. A snapshot's rows do not count,
+    /// because they take memory beside their records.
+    pub(super) fn on_window_full(&mut self) {
+        let row = self.resume.row_position();
+        if let Some(growth) = &mut self.growth
+            && row.is_some_and(|row| row.transaction.commit != Checkpoint::None)
+        {
+            let window = &self.window;
+            growth.on_full(window.in_flight(), window.in_flight_bytes(), clock::now());
+        }
+    }
+
+    /// Lets the window grow or shrink. Must be called after reports are taken, and before they are
+    /// applied.
+    pub(super) fn resize_window(&mut self, now: Instant) {
+        // A loop that waits for the broker does not tick, and must not grow from a former share.
+        if self.growth.is_some() {
+            self.update_limits();
+        }
+        let Some(growth) = &mut self.growth else {
+            return;
+        };
+
+        if let count @ 1.. = self.connection.taken_reports.len() {
+            growth.on_reports(count, now);
+        }
+        if growth.review(now) {
+            let limits = growth.limits();
+            self.window.set_limits(limits);
+            self.status.publish_limits(limits.events, limits.bytes);
+        }
     }
 }
 

@@ -83,6 +83,12 @@ impl Producer {
         Self { guarantee, ..self }
     }
 
+    /// Decides whether the window may grow beyond its configured size.
+    pub(crate) fn with_window_growth(mut self, can_grow: bool) -> Self {
+        self.inheritance.can_grow_window = can_grow;
+        self
+    }
+
     /// Returns whether events are to be delivered exactly once. Whenever the source's slot or lock
     /// is acquired, a new delivery is then needed, from [`Self::fence`].
     pub(crate) fn is_exactly_once(&self) -> bool {

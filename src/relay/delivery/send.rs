@@ -98,7 +98,10 @@ impl Delivery {
         let sequence = match &deferred {
             Some(deferred) => deferred.sequence,
             None if self.window.has_room(size) => self.window.enqueue(size)?,
-            None => return Ok(false),
+            None => {
+                self.on_window_full();
+                return Ok(false);
+            }
         };
 
         let is_isolated = self.is_isolating();

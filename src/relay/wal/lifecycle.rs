@@ -98,7 +98,9 @@ impl<'c> WalRelay<'c> {
             gaps,
             outboxes: KnownOutboxes::default(),
             run_id: new_run_id().to_string(),
-            producer: Producer::new(&config.sink).with_guarantee(Guarantee::for_wal(config)),
+            producer: Producer::new(&config.sink)
+                .with_guarantee(Guarantee::for_wal(config))
+                .with_window_growth(config.can_grow_window),
             resumption: Resumption::default(),
             session_timeout: WAL_SENDER_TIMEOUT,
             consecutive_timeouts: 0,

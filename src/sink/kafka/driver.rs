@@ -26,6 +26,7 @@ use crate::token::Tokens;
 pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     has_destinations: true,
     stores_records: true,
+    gains_from_larger_window: true,
     ..Capabilities::basic("Kafka")
 };
 
