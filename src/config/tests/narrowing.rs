@@ -65,7 +65,8 @@ fn refusal_has_the_equivalent_if_there_is_one() {
 
 #[test]
 fn no_value_is_advised_that_would_select_other_rows() {
-    let cases: [(&[(&str, &str)], &[&str]); 4] = [
+    type Options<'o> = &'o [(&'o str, &'o str)];
+    let cases: [(Options<'_>, &[&str]); 4] = [
         (&[QUERIES, (QUERY, PENDING)], &["outbox", "other"]),
         (
             &[QUERIES, (QUERY, "SELECT * FROM archive WHERE due")],

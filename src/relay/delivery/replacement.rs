@@ -2,8 +2,8 @@
 //!
 //! A producer is replaced if its credentials have changed, or if it has made no progress on its
 //! oldest record for a while and nothing known explains that. In both cases, a new client must first
-//! show that it would work. While nothing is in flight, a failing health check takes the place of
-//! the oldest record.
+//! show that it would work. If the producer's own connections leave no room for one, they must show
+//! that instead. While nothing is in flight, a failing health check takes the place of the oldest record.
 //!
 //! The rule does not ask why a client is stuck. librdkafka, for example, ignores the leaders of a
 //! topic that was created again (issue 4898), and can forget all of its brokers (issue 5301).

@@ -54,7 +54,8 @@ impl OrderedProducer<Librdkafka> {
         let mut context = DeliveryContext::new(Arc::clone(&reports), settings.auth());
         context.oversized_batch = OversizedBatch::new(settings::batch_size(options));
         context.trusted = TrustedCertificates::read(&settings.config);
-        context.partitions = OrderedPartitioner::new(options.key_partitioner());
+        context.partitions =
+            OrderedPartitioner::new(options.key_partitioner(), settings::sticky_time(options));
         context.can_create_topics = auto_creator.is_some();
         let producer = KafkaProducer::from_config_and_context(&config, context);
         // librdkafka leaves the end of a PEM text among this thread's OpenSSL errors, where it would fail
@@ -158,8 +159,8 @@ impl KafkaClient for Librdkafka {
 
     fn open_extra_clients(&self, demand: Demand) -> BoxFuture<'static, OpenedClients> {
         let first = Arc::downgrade(&self.producer);
-        let config = self.settings.config.clone();
-        let open = move || extra_client::open(&first, &config, demand);
+        let settings = self.settings.clone();
+        let open = move || extra_client::open(&first, &settings, demand);
         Box::pin(async move {
             let outcome = tokio::task::spawn_blocking(open).await;
             outcome.unwrap_or_else(|error| Err(describe_task_error(error)))

@@ -5,12 +5,13 @@
 //! partitions, only while it has nothing in flight (rule R3).
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use foldhash::HashMap;
 use parking_lot::{Mutex, MutexGuard};
 use rdkafka::producer::Partitioner;
 
-use crate::model;
+use crate::{clock, model};
 
 /// The client that every producer has. It looks up the topics, and sends a partition's very first record.
 pub(crate) const FIRST_CLIENT: usize = 0;
@@ -41,6 +42,8 @@ pub(super) struct Route {
 #[derive(Debug, Default)]
 pub(super) struct OrderedPartitioner {
     algorithm: model::Partitioner,
+    /// The time for which the records without a key share a partition, so that they form batches.
+    sticky_time: Duration,
     state: Mutex<State>,
     /// Whether any topic may be unresolved. Atomic because it is checked on every poll.
     may_have_unresolved: AtomicBool,
@@ -66,12 +69,14 @@ struct Clients {
 struct TopicState {
     /// The number of partitions that the first client has reported, unless it is outdated.
     partition_count: Option<u32>,
+    /// The highest number that it has ever reported.
+    highest_count: u32,
     /// Whether an in-flight record is waiting for the partition count.
     is_awaiting_metadata: bool,
     /// The partitions that have been written to.
     partitions: HashMap<i32, PartitionState>,
-    /// The partition that takes the records without a key, so that they form batches.
-    keyless_partition: Option<i32>,
+    /// The partition that takes the records without a key, and since when.
+    keyless_partition: Option<(u32, Instant)>,
     /// Whether any record has been acknowledged.
     has_delivered: bool,
 }
@@ -89,9 +94,10 @@ struct PartitionState {
 }
 
 impl OrderedPartitioner {
-    pub(super) fn new(algorithm: model::Partitioner) -> Self {
+    pub(super) fn new(algorithm: model::Partitioner, sticky_time: Duration) -> Self {
         Self {
             algorithm,
+            sticky_time,
             ..Self::default()
         }
     }
@@ -110,7 +116,7 @@ impl OrderedPartitioner {
             None => topics.entry(topic.to_owned()).or_default(),
         };
 
-        let partition = partition.or_else(|| state.select(key, self.algorithm));
+        let partition = partition.or_else(|| self.select(state, key));
         let route = state.admit(partition, clients);
         if state.is_unresolved() {
             self.may_have_unresolved.store(true, Ordering::Relaxed);
@@ -218,16 +224,28 @@ impl OrderedPartitioner {
         let Some(state) = topics.get_mut(topic) else {
             return;
         };
-        state.is_awaiting_metadata = false;
         state.has_delivered = true;
 
         let partition = state.partitions.entry(number).or_default();
-        if partition.is_open {
-            state.keyless_partition.take_if(|used| *used == number);
-        }
         partition.is_known = true;
-        // The first client can place a record without a key, and without calling the partitioner.
-        partition.is_open |= partition.remove_record(clients);
+        partition.is_open = true;
+        partition.remove_record(clients);
+    }
+
+    /// Returns the partition for a key, unless the number of partitions is unknown.
+    fn select(&self, topic: &mut TopicState, key: Option<&[u8]>) -> Option<i32> {
+        let count = topic.partition_count?;
+        if let Some(key) = key {
+            return self
+                .algorithm
+                .partition_of(key, count)
+                .map(u32::cast_signed);
+        }
+
+        let keyless = &mut topic.keyless_partition;
+        keyless.take_if(|(_, since)| clock::elapsed(*since) >= self.sticky_time);
+        let (partition, _) = keyless.get_or_insert_with(|| (fastrand::u32(..count), clock::now()));
+        Some(partition.cast_signed())
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -250,18 +268,8 @@ impl TopicState {
 
     /// Returns whether the partition is known to have existed.
     fn has(&self, number: i32) -> bool {
-        i64::from(number) < i64::from(self.partition_count.unwrap_or_default())
+        i64::from(number) < i64::from(self.highest_count)
             || self.partitions.get(&number).is_some_and(|it| it.is_known)
-    }
-
-    /// Returns the partition for a key, unless the number of partitions is unknown.
-    fn select(&mut self, key: Option<&[u8]>, algorithm: model::Partitioner) -> Option<i32> {
-        let count = self.partition_count?;
-        let Some(key) = key else {
-            let random = || fastrand::u32(..count).cast_signed();
-            return Some(*self.keyless_partition.get_or_insert_with(random));
-        };
-        algorithm.partition_of(key, count).map(u32::cast_signed)
     }
 
     fn admit(&mut self, partition: Option<i32>, clients: &mut Clients) -> Option<Route> {
@@ -317,14 +325,9 @@ impl PartitionState {
         self.in_flight += 1;
     }
 
-    /// Returns whether there was a record.
-    fn remove_record(&mut self, clients: &mut Clients) -> bool {
-        let Some(rest) = self.in_flight.checked_sub(1) else {
-            return false;
-        };
-        self.in_flight = rest;
-        clients.busy_partitions -= usize::from(rest == 0);
-        true
+    fn remove_record(&mut self, clients: &mut Clients) {
+        clients.busy_partitions -= usize::from(self.in_flight == 1);
+        self.in_flight = self.in_flight.saturating_sub(1);
     }
 }
 
@@ -340,9 +343,11 @@ impl Partitioner for OrderedPartitioner {
     ) -> i32 {
         let State { topics, clients } = &mut *self.state();
         let state = topics.entry(topic.to_owned()).or_default();
-        state.partition_count = Some(u32::try_from(count).unwrap_or_default().max(1));
+        let count = u32::try_from(count).unwrap_or_default().max(1);
+        state.partition_count = Some(count);
+        state.highest_count = state.highest_count.max(count);
         state.keyless_partition = None;
-        let selected = state.select(key, self.algorithm).unwrap_or_default();
+        let selected = self.select(state, key).unwrap_or_default();
 
         if std::mem::take(&mut state.is_awaiting_metadata) {
             let partition = state.partitions.entry(selected).or_default();

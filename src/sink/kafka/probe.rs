@@ -12,7 +12,7 @@ use tokio::task::spawn_blocking;
 
 use super::access::{KafkaAuth, KafkaClientSettings};
 use super::context::DeliveryContext;
-use super::spread::extra_client;
+use super::spread::health;
 use super::trial::{self, TopicState};
 use super::{KafkaProducer, diagnosis, inspect};
 use crate::model::{Cause, Problem};
@@ -139,6 +139,8 @@ impl KafkaProbe {
     /// the probe requests a single topic that has already received a record.
     fn request_metadata(&self, producer: &KafkaProducer, timeout: Duration) -> KafkaResult<()> {
         let client = producer.client();
+        health::keep_alive(client.context());
+
         let topic = match self.is_large_cluster.load(Ordering::Relaxed) {
             true => client.context().topic(),
             false => None,
@@ -178,12 +180,11 @@ impl KafkaProbe {
         Some(read(producer.context()))
     }
 
-    /// See [`extra_client::may_exhaust_connections`].
-    async fn may_exhaust_connections(&self, topic: Option<&str>, timeout: Duration) -> bool {
+    /// See [`health::holds_working_connections`].
+    async fn holds_working_connections(&self, topic: Option<&str>, timeout: Duration) -> bool {
         let producer = Weak::clone(&self.producer);
         let topic = topic.map(str::to_owned);
-        let check =
-            move || extra_client::may_exhaust_connections(&producer, topic.as_deref(), timeout);
+        let check = move || health::holds_working_connections(&producer, topic.as_deref(), timeout);
         spawn_blocking(check).await.unwrap_or(false)
     }
 
@@ -328,7 +329,7 @@ impl SinkProbe for KafkaProbe {
             }
             Err(reason) => {
                 tracing::debug!("A new producer would fail too: {reason}.");
-                self.may_exhaust_connections(topic, timeout).await
+                self.holds_working_connections(topic, timeout).await
             }
         }
     }

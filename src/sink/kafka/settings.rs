@@ -2,6 +2,9 @@
 //!
 //! `linger.ms` defaults to 0, because it would also delay events outside a backlog.
 
+use std::str::FromStr;
+use std::time::Duration;
+
 use rdkafka::ClientConfig;
 use rdkafka::config::RDKafkaLogLevel;
 
@@ -40,7 +43,7 @@ const DEFAULTS: [(&str, &str); 6] = [
 const MAX_STATISTICS_INTERVAL_MILLIS: u32 = 10_000;
 
 /// Settings that the delivery rules require. Applied last so that they cannot be overridden.
-const REQUIRED_SETTINGS: [(&str, &str); 8] = [
+const REQUIRED_SETTINGS: [(&str, &str); 9] = [
     // R1: an acknowledged record is durable.
     ("acks", "all"),
     // R3: retries preserve order and do not create duplicates.
@@ -54,25 +57,37 @@ const REQUIRED_SETTINGS: [(&str, &str); 8] = [
     ("queue.buffering.max.kbytes", "2147483647"),
     // The relay needs reports for successful deliveries too.
     ("delivery.report.only.error", "false"),
+    // R3: the client would otherwise place a record without a key behind the partitioner's back. The
+    // user's setting applies to `partitions.rs`.
+    ("sticky.partitioning.linger.ms", "0"),
     // Only a record may create a topic. The user's setting applies to `auto_create.rs`.
     ("allow.auto.create.topics", "false"),
 ];
 
 /// librdkafka's default for `batch.size`.
 const DEFAULT_BATCH_SIZE: usize = 1_000_000;
+/// librdkafka's default for `sticky.partitioning.linger.ms`.
+const DEFAULT_STICKY_MILLIS: u64 = 10;
+
+fn number<T: FromStr>(options: &KafkaOptions, property: &str) -> Option<T> {
+    let mut properties = options.properties.iter();
+    let (_, value) = properties.rfind(|(name, _)| name == property)?;
+    value.trim().parse().ok()
+}
 
 /// Returns the size in bytes up to which the client combines a partition's records.
 pub(super) fn batch_size(options: &KafkaOptions) -> usize {
-    let mut properties = options.properties.iter();
-    let setting = properties.rfind(|(name, _)| name == "batch.size");
-    let bytes = setting.and_then(|(_, value)| value.trim().parse().ok());
-    bytes.unwrap_or(DEFAULT_BATCH_SIZE)
+    number(options, "batch.size").unwrap_or(DEFAULT_BATCH_SIZE)
+}
+
+/// Returns the time for which records without a key go to the same partition.
+pub(super) fn sticky_time(options: &KafkaOptions) -> Duration {
+    let millis = number(options, "sticky.partitioning.linger.ms");
+    Duration::from_millis(millis.unwrap_or(DEFAULT_STICKY_MILLIS))
 }
 
 pub(super) fn spread_options(options: &KafkaOptions) -> SpreadOptions {
-    let mut properties = options.properties.iter();
-    let setting = properties.rfind(|(name, _)| name == SpreadOptions::MAX_CLIENTS);
-    let max_clients = setting.and_then(|(_, value)| value.trim().parse().ok());
+    let max_clients = number(options, SpreadOptions::MAX_CLIENTS);
     SpreadOptions {
         max_clients: max_clients.unwrap_or(SpreadOptions::DEFAULT_MAX_CLIENTS),
         is_eager: always_spreads(),

@@ -6,6 +6,7 @@
 //! partitions among them. This module can go once librdkafka combines partitions (its issue 1700).
 
 pub(super) mod extra_client;
+pub(super) mod health;
 
 use std::time::{Duration, Instant};
 
@@ -31,7 +32,7 @@ const MAX_SILENCE: Duration = Duration::from_millis(500);
 
 /// The delays between two attempts to add clients.
 const FIRST_DELAY: Duration = Duration::from_secs(1);
-const MAX_DELAY: Duration = Duration::from_secs(600);
+const MAX_DELAY: Duration = Duration::from_secs(60);
 
 /// The clients that were opened and have reached every leader, or why there are none.
 pub(crate) type OpenedClients = Result<Vec<Box<dyn RecordClient>>, String>;
@@ -90,6 +91,7 @@ pub(super) struct Spread {
     opening: JoinSet<OpenedClients>,
     delays: ExponentialBackoff,
     next_attempt: Instant,
+    has_logged_failure: bool,
 }
 
 impl Spread {
@@ -102,6 +104,7 @@ impl Spread {
             opening: JoinSet::new(),
             delays: ExponentialBackoff::new(FIRST_DELAY, MAX_DELAY),
             next_attempt: clock::now(),
+            has_logged_failure: false,
         }
     }
 
@@ -162,6 +165,9 @@ impl Spread {
                     "Requests queue for a broker, so the partitions are now spread over {} Kafka clients.",
                     1 + self.extra_clients.len()
                 );
+            }
+            Err(reason) if std::mem::replace(&mut self.has_logged_failure, true) => {
+                tracing::debug!("Further Kafka clients still do not work: {reason}.");
             }
             Err(reason) => tracing::info!(
                 "Requests queue for a broker, but delivery continues with {}, because further ones \

@@ -136,7 +136,10 @@ fn add_connection(total: &mut BrokerStatistics, other: BrokerStatistics) {
         *sum += count;
     }
 
-    total.round_trip_micros = total.round_trip_micros.max(other.round_trip_micros);
+    let round_trips = [total.round_trip_micros, other.round_trip_micros]
+        .into_iter()
+        .flatten();
+    total.round_trip_micros = round_trips.reduce(|[a, b], [c, d]| [a.max(c), b.max(d)]);
     total.throttled_millis = total.throttled_millis.max(other.throttled_millis);
     if total.state != "UP" && other.state == "UP" {
         total.state = other.state;

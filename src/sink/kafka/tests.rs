@@ -294,6 +294,21 @@ async fn record_keeps_its_parts_and_its_own_partition_overrides_the_fixed_one() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn first_record_without_a_key_reveals_the_partitions_to_the_next_ones() {
+    let mut fixture = Fixture::new(|cluster| cluster.create_topic("wide", 9, 1).unwrap());
+    let record = Record {
+        topic: "wide",
+        ..Record::EMPTY
+    };
+    fixture.sink.enqueue(Sequence(0), &record).unwrap();
+    fixture.reported(1).await;
+
+    let partitions = &fixture.sink.client().context().partitions;
+    let route = partitions.admit("wide", None, None).unwrap();
+    assert!(route.partition.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn commit_succeeds_only_once_the_coordinator_has_confirmed_it() {
     use RDKafkaRespErr::*;
     let mut fixture = Fixture::new(|_| {});

@@ -15,6 +15,7 @@ use crate::support::workload::{Anomalies, Workload, verify_delivery};
 
 /// The default of `outboxd.kafka.max.clients`. Each client has one connection to the one broker.
 const CLIENTS: usize = 8;
+const ALL_CLIENTS_ADDED: &str = "spread over 8 Kafka clients";
 const PARTITIONS: i32 = 24;
 const ROUND_TRIP: Duration = Duration::from_millis(20);
 
@@ -61,8 +62,8 @@ impl Site {
 
     /// Waits until the spare clients are gone, and the others have had records to send.
     async fn wait_for_clients(&self, outboxd: &Outboxd) {
-        let has_all = async || (count_clients(outboxd) == CLIENTS).then_some(());
-        eventually("all clients are open", has_all).await;
+        outboxd.wait_for_log(ALL_CLIENTS_ADDED).await;
+        wait_for_client_count(outboxd, CLIENTS).await;
         self.wait_for_more_records().await;
     }
 
@@ -95,11 +96,15 @@ async fn insert(database: &TestDatabase, key: &str) -> String {
     database.query_text(&sql).await.unwrap()
 }
 
-/// Returns the number of librdkafka clients in the process, each of which has one main thread.
-fn count_clients(outboxd: &Outboxd) -> usize {
-    let threads = std::fs::read_dir(format!("/proc/{}/task", outboxd.pid())).unwrap();
-    let names = threads.filter_map(|it| std::fs::read_to_string(it.ok()?.path().join("comm")).ok());
-    names.filter(|name| name.trim() == "rdk:main").count()
+/// Waits until the process has this many librdkafka clients, each of which has one main thread.
+async fn wait_for_client_count(outboxd: &Outboxd, expected: usize) {
+    let has_count = async || {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", outboxd.pid())).unwrap();
+        let names =
+            threads.filter_map(|it| std::fs::read_to_string(it.ok()?.path().join("comm")).ok());
+        (names.filter(|name| name.trim() == "rdk:main").count() == expected).then_some(())
+    };
+    eventually(&format!("there are {expected} clients"), has_count).await;
 }
 
 /// Returns a key whose partition among `more` does not exist among `fewer`.
@@ -118,7 +123,7 @@ async fn distant_broker_gets_more_clients_only_under_load_and_no_duplicates() {
         site.database.insert_event(&number.to_string(), "{}").await;
         site.database.wait_until_confirmed().await;
     }
-    assert_eq!(count_clients(&outboxd), 1);
+    wait_for_client_count(&outboxd, 1).await;
 
     let load = Workload::start(&site.database, 1).await;
     site.wait_for_clients(&outboxd).await;
@@ -134,14 +139,24 @@ async fn polled_backlog_gets_more_clients() {
     site.proxy.set_fault(Fault::Delayed(ROUND_TRIP));
     let outboxd = site.setup.start().await;
 
+    let written = std::cell::Cell::new(0);
     let has_all = async || {
-        let sql = "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
-                   SELECT gen_random_uuid(), 'load', n::text, 'Polled', '{}' FROM generate_series(1, 500) n
-                   WHERE (SELECT count(*) FROM outbox) < 5000";
-        site.database.execute(sql).await;
-        (count_clients(&outboxd) >= CLIENTS).then_some(())
+        if written.get() < topic::count(site.kafka(), &site.topic) + 5000 {
+            let sql = "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
+                       SELECT gen_random_uuid(), 'load', n::text, 'Polled', '{}' FROM generate_series(1, 1000) n";
+            site.database.execute(sql).await;
+            written.set(written.get() + 1000);
+        }
+        outboxd.log().contains(ALL_CLIENTS_ADDED).then_some(())
     };
-    eventually("all clients are open", has_all).await;
+    eventually("the clients are added", has_all).await;
+
+    let is_empty = "SELECT 'empty' WHERE NOT EXISTS (SELECT FROM outbox)";
+    eventually("every row is delivered", async || {
+        site.database.query_text(is_empty).await
+    })
+    .await;
+    assert_eq!(topic::count(site.kafka(), &site.topic), written.get());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -211,8 +226,7 @@ async fn broker_that_limits_connections_gets_every_event() {
     // Half of the clients cannot come back, and the others leave no room for a new one.
     site.proxy.set_connection_limit(CLIENTS / 2);
     site.proxy.cut();
-    let is_replaced = async || (count_clients(&outboxd) == 1).then_some(());
-    eventually("the producer is replaced", is_replaced).await;
+    wait_for_client_count(&outboxd, 1).await;
 
     // The new producer tries further clients too.
     let refusals = site.proxy.refused_count();

@@ -149,9 +149,7 @@ mod tests {
             result.doubt = Some("a session is busy".to_owned());
             result.is_provisional = true;
             result.audit.counts.missing = missing;
-            Schedule::new()
-                .run_audit(gap, false, async { Ok(result) })
-                .await
+            Box::pin(Schedule::new().run_audit(gap, false, async { Ok(result) })).await
         };
         let bypass = Gap::default();
         let alteration = Gap {

@@ -59,43 +59,22 @@ fn first_record_to_a_partition_is_sent_alone() {
     assert_eq!(partitions.busy_partitions(), 2);
 }
 
-#[test]
-fn records_without_a_key_share_a_partition_until_it_acknowledges_one() {
+#[tokio::test(start_paused = true)]
+async fn records_without_a_key_share_a_partition_for_a_while() {
+    const STICKY_TIME: Duration = Duration::from_millis(10);
     fastrand::seed(1);
-    let partitions = with_topic(4);
-    let admit = || {
-        partitions
-            .admit("t", None, None)
-            .unwrap()
-            .partition
-            .unwrap()
-    };
+    let mut partitions = with_topic(4);
+    partitions.sticky_time = STICKY_TIME;
+    let admit = || partitions.admit("t", None, None).unwrap().partition;
 
     let mut used = BTreeSet::new();
     for _ in 0..50 {
-        let batch = [admit(), admit()];
-        assert_eq!(batch[0], batch[1]);
-        for number in batch {
-            partitions.on_delivered("t", number);
-            used.insert(number);
-        }
+        let partition = admit();
+        assert_eq!(admit(), partition);
+        used.extend(partition);
+        tokio::time::advance(STICKY_TIME).await;
     }
     assert_eq!(Vec::from_iter(used), [0, 1, 2, 3]);
-}
-
-#[test]
-fn record_that_the_first_client_places_itself_opens_no_partition_of_another() {
-    let partitions = with_topic(1);
-    partitions.set_extra_clients(1);
-    let route = partitions.admit("t", Some(0), None).unwrap();
-    partitions.withdraw("t", route);
-
-    partitions.compare_count("t", 2);
-    assert_eq!(partitions.admit("t", None, None), LOOKUP);
-    partitions.on_delivered("t", 0);
-
-    assert_eq!(client_of(&partitions, 0), Some(1));
-    assert_eq!(client_of(&partitions, 0), None);
 }
 
 #[test]
@@ -171,6 +150,8 @@ fn smaller_topic_is_looked_up_again_and_only_a_named_partition_can_be_missing() 
     let route = partitions.admit("t", None, Some(&key)).unwrap();
     partitions.withdraw("t", route);
     assert!(partitions.doubt("t", route));
+    // Its earlier records can still be reported as failed, which is not their fault.
+    assert!(partitions.has_existed("t", Some(3)));
 
     assert_eq!(partitions.admit("t", None, Some(&key)), LOOKUP);
     assert_eq!(partitions.partition("t", Some(&key), 2, |_| true), 1);

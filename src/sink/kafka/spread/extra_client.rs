@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rdkafka::client::OAuthToken;
 use rdkafka::config::RDKafkaLogLevel;
@@ -14,12 +14,13 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::DeliveryResult;
 use rdkafka::metadata::Metadata;
 use rdkafka::producer::{BaseProducer, Producer, ProducerContext, PurgeConfig};
-use rdkafka::{ClientConfig, ClientContext, Statistics};
+use rdkafka::{ClientContext, Statistics};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::{Demand, OpenedClients};
 use crate::panics::inherit_watch;
 use crate::sink::DeliveryFailure;
+use crate::sink::kafka::access::{KafkaAuth, KafkaClientSettings};
 use crate::sink::kafka::client::{KafkaRecord, RecordClient, Rejection};
 use crate::sink::kafka::context::DeliveryContext;
 use crate::sink::kafka::partitions::OrderedPartitioner;
@@ -33,7 +34,7 @@ const OWN_THREADS: usize = 2;
 /// The clients that are opened in addition and then closed. They show that the brokers still have
 /// room for the reader and the writer of positions.
 const SPARE_CLIENTS: usize = 2;
-/// The time in which the clients must reach the leaders. A shutdown can wait for it.
+/// The time in which a client must reach one leader. A shutdown can wait for it.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(in crate::sink::kafka) type ExtraProducer = BaseProducer<ExtraContext>;
@@ -51,51 +52,55 @@ struct ExtraClient {
     _threads: SemaphorePermit<'static>,
 }
 
+/// What the clients that are being opened have in common.
+struct Opening<'o> {
+    first: &'o Weak<KafkaProducer>,
+    settings: &'o KafkaClientSettings,
+    shared: Arc<DeliveryContext>,
+    leaders: Vec<Leader>,
+}
+
 /// Opens as many clients as would help, unless one of them fails. Blocks.
 pub(in crate::sink::kafka) fn open(
     first: &Weak<KafkaProducer>,
-    config: &ClientConfig,
+    settings: &KafkaClientSettings,
     demand: Demand,
 ) -> OpenedClients {
-    let deadline = Instant::now() + TIMEOUT;
-    let Some(first) = first.upgrade() else {
+    let Some(producer) = first.upgrade() else {
         return Ok(Vec::new());
     };
-    let metadata = first.client().fetch_metadata(None, TIMEOUT);
-    let context = Arc::clone(first.context());
-    drop(first);
+    let metadata = producer.client().fetch_metadata(None, TIMEOUT);
+    let shared = Arc::clone(producer.context());
+    drop(producer);
 
     // An outage or an election is reported elsewhere.
     let Ok(metadata) = metadata else {
         return Ok(Vec::new());
     };
-    let leaders = find_leaders(&metadata, &context.partitions).unwrap_or_default();
+    let leaders = find_leaders(&metadata, &shared.partitions).unwrap_or_default();
     let missing = |it: &Leader| demand.missing_clients(it.partitions, it.busy_partitions);
     let count = leaders.iter().map(missing).max().unwrap_or_default();
 
     let threads = u32::try_from(metadata.brokers().len() + OWN_THREADS).unwrap_or(u32::MAX);
-    let permits = Vec::from_iter((0..count).map_while(|_| THREADS.try_acquire_many(threads).ok()));
-    if permits.is_empty() {
+    let acquire = |_| THREADS.try_acquire_many(threads).ok();
+    let mut permits = Vec::from_iter((0..count + SPARE_CLIENTS).map_while(acquire));
+    if permits.len() <= SPARE_CLIENTS {
         return Ok(Vec::new());
     }
 
-    let indexes = (demand.clients..).take(permits.len() + SPARE_CLIENTS);
-    let connect = |index| connect(config, &context, index, &leaders, deadline);
-    let producers = in_parallel(indexes, connect)?;
+    let opening = Opening {
+        first,
+        settings,
+        shared,
+        leaders,
+    };
+    let producers = opening.connect_all((demand.clients..).take(permits.len()))?;
 
-    let clients = producers
-        .into_iter()
-        .zip(permits)
-        .map(|(producer, permit)| {
-            let producer = Arc::new(producer);
-            producer.context().is_in_use.store(true, Ordering::Relaxed);
-            context.extra_clients.lock().push(Arc::downgrade(&producer));
-            Box::new(ExtraClient {
-                producer,
-                _threads: permit,
-            }) as Box<dyn RecordClient>
-        });
-    Ok(clients.collect())
+    let _spare_permits = permits.split_off(permits.len() - SPARE_CLIENTS);
+    let clients = producers.into_iter().zip(permits);
+    Ok(Vec::from_iter(clients.map(|(producer, threads)| {
+        opening.put_into_use(producer, threads)
+    })))
 }
 
 /// Returns the leaders of the partitions in use, or `None` if one of those has none.
@@ -120,98 +125,81 @@ fn find_leaders(metadata: &Metadata, partitions: &OrderedPartitioner) -> Option<
     Some(leaders.into_values().collect())
 }
 
-/// Runs `connect` for each index on a thread of its own.
-fn in_parallel(
-    indexes: impl Iterator<Item = usize>,
-    connect: impl Fn(usize) -> Result<ExtraProducer, String> + Copy + Send,
-) -> Result<Vec<ExtraProducer>, String> {
-    std::thread::scope(|scope| {
-        let spawn = |index| {
-            let body = inherit_watch(move || connect(index));
-            std::thread::Builder::new().spawn_scoped(scope, body)
+impl Opening<'_> {
+    /// Connects a client for each index, each on a thread of its own.
+    fn connect_all(
+        &self,
+        indexes: impl Iterator<Item = usize>,
+    ) -> Result<Vec<ExtraProducer>, String> {
+        std::thread::scope(|scope| {
+            let spawn = |index| {
+                let body = inherit_watch(move || self.connect(index));
+                std::thread::Builder::new().spawn_scoped(scope, body)
+            };
+            let threads = Vec::from_iter(indexes.map(spawn));
+
+            let results = threads.into_iter().map(|thread| {
+                let thread = thread.map_err(|error| error.to_string())?;
+                let failed = |_| Err("a client's thread has failed".to_owned());
+                thread.join().unwrap_or_else(failed)
+            });
+            results.collect()
+        })
+    }
+
+    /// Opens a client, and logs in to each leader by asking it for a partition's offsets.
+    fn connect(&self, index: usize) -> Result<ExtraProducer, String> {
+        let context = ExtraContext {
+            shared: Arc::clone(&self.shared),
+            auth: self.settings.auth(),
+            index,
+            is_in_use: AtomicBool::new(false),
         };
-        let threads = Vec::from_iter(indexes.map(spawn));
+        let producer = self.settings.config.create_with_context(context);
+        let producer: ExtraProducer = producer.map_err(|error| error.to_string())?;
 
-        let results = threads.into_iter().map(|thread| {
-            let thread = thread.map_err(|error| error.to_string())?;
-            let failed = |_| Err("a client's thread has failed".to_owned());
-            thread.join().unwrap_or_else(failed)
-        });
-        results.collect()
-    })
-}
+        // A poll supplies the token, and discards the errors from before the client is in use.
+        let serve_events = || producer.poll(Duration::from_millis(1));
+        serve_events();
+        for leader in &self.leaders {
+            if self.first.strong_count() == 0 {
+                return Err("the producer was closed".to_owned());
+            }
 
-/// Opens a client, and logs in to each leader by asking it for a partition's offsets.
-fn connect(
-    config: &ClientConfig,
-    shared: &Arc<DeliveryContext>,
-    index: usize,
-    leaders: &[Leader],
-    deadline: Instant,
-) -> Result<ExtraProducer, String> {
-    let context = ExtraContext {
-        shared: Arc::clone(shared),
-        index,
-        is_in_use: AtomicBool::new(false),
-    };
-    let producer = config.create_with_context(context);
-    let producer: ExtraProducer = producer.map_err(|error| error.to_string())?;
+            let (topic, partition) = &leader.example;
+            let response = producer
+                .client()
+                .fetch_watermarks(topic, *partition, TIMEOUT);
+            response.map_err(|error| {
+                format!(
+                    "the leader of partition {partition} of topic {topic} did not respond ({error})"
+                )
+            })?;
+        }
 
-    // A poll supplies the token, and discards the errors from before the client is in use.
-    let serve_events = || producer.poll(Duration::from_millis(1));
-    serve_events();
-    for leader in leaders {
-        let (topic, partition) = &leader.example;
-        let time_left = deadline.saturating_duration_since(Instant::now());
-        let client = producer.client();
-        let response = client.fetch_watermarks(topic, *partition, time_left);
-        response.map_err(|error| {
-            format!(
-                "the leader of partition {partition} of topic {topic} did not respond ({error})"
-            )
-        })?;
+        serve_events();
+        match producer.client().fatal_error() {
+            Some((_, reason)) => Err(reason),
+            None => Ok(producer),
+        }
     }
 
-    serve_events();
-    match producer.client().fatal_error() {
-        Some((_, reason)) => Err(reason),
-        None => Ok(producer),
+    fn put_into_use(
+        &self,
+        producer: ExtraProducer,
+        threads: SemaphorePermit<'static>,
+    ) -> Box<dyn RecordClient> {
+        let producer = Arc::new(producer);
+        producer.context().is_in_use.store(true, Ordering::Relaxed);
+        self.shared
+            .extra_clients
+            .lock()
+            .push(Arc::downgrade(&producer));
+        Box::new(ExtraClient {
+            producer,
+            _threads: threads,
+        })
     }
-}
-
-/// Returns whether closing a stalled producer's extra clients could help a new producer that cannot
-/// connect: one of the open connections works, and shows a leader for each partition of `topic`. Blocks.
-pub(in crate::sink::kafka) fn may_exhaust_connections(
-    first: &Weak<KafkaProducer>,
-    topic: Option<&str>,
-    timeout: Duration,
-) -> bool {
-    let Some(context) = first.upgrade().map(|it| Arc::clone(it.context())) else {
-        return false;
-    };
-    let extra_clients = context.extra_clients.lock().clone();
-    if extra_clients.is_empty() {
-        return false;
-    }
-
-    let topic = topic.or(context.topic());
-    let timeout = timeout / u32::try_from(1 + extra_clients.len()).unwrap_or(u32::MAX);
-    let ask_first = || {
-        first
-            .upgrade()?
-            .client()
-            .fetch_metadata(topic, timeout)
-            .ok()
-    };
-    let ask = |it: &Weak<ExtraProducer>| it.upgrade()?.client().fetch_metadata(topic, timeout).ok();
-    let Some(metadata) = ask_first().or_else(|| extra_clients.iter().find_map(ask)) else {
-        return false;
-    };
-
-    metadata.topics().iter().all(|topic| {
-        let mut partitions = topic.partitions().iter();
-        topic.error().is_none() && partitions.all(|partition| partition.leader() >= 0)
-    })
 }
 
 impl RecordClient for ExtraClient {
@@ -252,6 +240,8 @@ impl RecordClient for ExtraClient {
 /// Passes an extra client's callbacks on.
 pub(in crate::sink::kafka) struct ExtraContext {
     shared: Arc<DeliveryContext>,
+    /// The client's own token. Rejections are recorded in the shared context.
+    auth: KafkaAuth,
     index: usize,
     /// The problems of a client that is only being tried are not the producer's.
     is_in_use: AtomicBool,
@@ -277,9 +267,9 @@ impl ClientContext for ExtraContext {
 
     fn generate_oauth_token(
         &self,
-        config: Option<&str>,
+        _: Option<&str>,
     ) -> Result<OAuthToken, Box<dyn std::error::Error>> {
-        self.shared.generate_oauth_token(config)
+        self.auth.token()
     }
 
     fn stats(&self, statistics: Statistics) {
