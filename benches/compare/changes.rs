@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 
 use crate::BenchOptions;
 use crate::contender::{Contender, RelayProcess};
+use crate::destination::Topics;
 use crate::machine;
 use crate::sqlserver_mock::table::Table;
 use crate::sqlserver_mock::{DATABASE, MockSqlServer, PASSWORD, USER};
 use crate::support::WAIT_TIMEOUT;
 use crate::support::services::scratch_dir;
-use crate::testbed::{EVENT_TYPES, Testbed, Topics};
+use crate::testbed::{EVENT_TYPES, Testbed};
 
 const BACKLOG_EVENTS: u64 = 1_000_000;
 const EVENTS_PER_SECOND: u64 = 5000;

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use clap::ValueEnum;
 
 use crate::backlog::Format;
+use crate::destination::Destination;
 use crate::exactly_once;
 use crate::network::Link;
 use crate::support::registry::SchemaRegistry;
@@ -112,6 +113,7 @@ impl Goal {
 /// The source, destination and tuning of a relay.
 pub struct RelaySpec<'s> {
     pub testbed: &'s Testbed,
+    pub destination: &'s Destination,
     pub link: &'s Link,
     pub database: &'s str,
     pub slot: &'s str,
@@ -256,7 +258,7 @@ table.include.list=public.outbox
     }
 
     fn worker_properties(&self, spec: &RelaySpec<'_>) -> String {
-        let kafka = spec.testbed.kafka.address();
+        let kafka = spec.destination.relay_address();
         let converters = spec.converters();
         if self.contender.is_outboxd() {
             let offsets = format!("offset.storage.topic={}-offsets", spec.prefix);

@@ -34,7 +34,7 @@ async fn restart_under_load(
 ) -> CrashResult {
     let (run, relay, mut process) =
         start_relay(testbed, testbed.main_link(), contender, Goal::Throughput).await;
-    let arrivals = Arrivals::subscribe(&testbed.kafka.address(), &run.topics.names);
+    let arrivals = Arrivals::subscribe(&run.topics);
     let (written, shutdown_time) = tokio::join!(write(testbed, RATE, LOAD_DURATION, 0), async {
         tokio::time::sleep(STOP_AFTER).await;
         let shutdown_time = match is_crash {

@@ -6,15 +6,18 @@ use crate::BenchOptions;
 use crate::backlog::{Backlog, BacklogShape, SHAPES};
 use crate::baseline::{self, Baseline};
 use crate::contender::{Contender, Goal, Relay, RelayProcess, RelaySpec};
+use crate::destination::Destination;
+use crate::footprint::Footprint;
 use crate::machine;
 use crate::network::Link;
 use crate::report::{DrainResult, Report};
+use crate::run::BenchRun;
 use crate::support::topic::isolation;
 use crate::support::{WAIT_TIMEOUT, eventually};
 use crate::testbed::Testbed;
 
 /// The backlog that is drained over every link.
-const MAIN_BACKLOG: &str = "single";
+pub const MAIN_BACKLOG: &str = "single";
 /// This backlog shows whether outboxd's memory grows, so no other relay drains it.
 const LARGE_BACKLOG: &str = "single-5m";
 /// Untuned Debezium is slow, so it runs on only two backlogs.
@@ -100,27 +103,26 @@ fn select_contenders(shape: BacklogShape) -> Vec<Contender> {
     contenders
 }
 
-/// The CPU time of the broker and of the whole machine at the start of a run.
-struct CpuSnapshot {
-    broker: u32,
+/// The CPU time of the brokers and of the whole machine at the start of a run.
+struct CpuSnapshot<'d> {
+    destination: &'d Destination,
     broker_cpu: f64,
     all_cpu: f64,
     taken_at: Instant,
 }
 
-impl CpuSnapshot {
-    fn now(testbed: &Testbed) -> Self {
-        let broker = testbed.kafka.process_id();
+impl<'d> CpuSnapshot<'d> {
+    fn now(destination: &'d Destination) -> Self {
         Self {
-            broker,
-            broker_cpu: machine::cpu_seconds(broker).expect("the broker's CPU time"),
+            destination,
+            broker_cpu: destination.cpu_seconds(),
             all_cpu: machine::total_cpu_seconds(),
             taken_at: Instant::now(),
         }
     }
 
     fn broker_cpu(&self) -> f64 {
-        machine::cpu_seconds(self.broker).expect("the broker's CPU time") - self.broker_cpu
+        self.destination.cpu_seconds() - self.broker_cpu
     }
 
     /// Returns the cores used by unrelated processes, excluding the broker and `known` CPU seconds.
@@ -131,14 +133,24 @@ impl CpuSnapshot {
 }
 
 async fn run_relay(backlog: &Backlog<'_>, link: &Link, contender: Contender) -> DrainResult {
+    run_relay_for(backlog.begin_run().await, backlog, link, contender).await
+}
+
+/// Drains the backlog in a run that has its topics and its slot, and removes both.
+pub async fn run_relay_for(
+    run: BenchRun<'_>,
+    backlog: &Backlog<'_>,
+    link: &Link,
+    contender: Contender,
+) -> DrainResult {
     let (testbed, events) = (backlog.testbed(), backlog.shape.events);
-    let run = backlog.begin_run().await;
     let spec = RelaySpec {
         format: backlog.shape.format,
         ..run.relay_spec(link, &backlog.database, Goal::Throughput)
     };
     let relay = Relay::new(contender, &spec);
-    let (before, forwarder_cpu) = (CpuSnapshot::now(testbed), link.watch_forwarder());
+    let before = CpuSnapshot::now(run.destination);
+    let forwarders = [link, &run.destination.link].map(Link::watch_forwarder);
     let own_cpu = machine::cpu_seconds(std::process::id()).expect("the benchmark's CPU time");
     let mut process = relay.start();
     relay.submit_connector().await;
@@ -175,11 +187,15 @@ async fn run_relay(backlog: &Backlog<'_>, link: &Link, contender: Contender) -> 
     let walsender_cpu = machine::cpu_seconds(walsender).expect("the walsender's CPU time");
     let own_cpu =
         machine::cpu_seconds(std::process::id()).expect("the benchmark's CPU time") - own_cpu;
-    let forwarder_cpu = forwarder_cpu();
+    let forwarder_cpu = forwarders
+        .iter()
+        .filter_map(|cpu| cpu())
+        .reduce(|sum, cpu| sum + cpu);
     let known = relay_cpu + walsender_cpu + own_cpu + forwarder_cpu.unwrap_or_default();
     let other_cores = before.other_cores(known);
     let broker_cpu = before.broker_cpu();
     let peak = machine::peak_megabytes(process.pid()).expect("the relay is running");
+    let footprint = Footprint::of(&process, run.destination);
     let shutdown_time = process.stop();
     // Debezium confirms nothing after the last event unless it receives further changes.
     let is_outboxd = contender.is_outboxd();
@@ -187,7 +203,7 @@ async fn run_relay(backlog: &Backlog<'_>, link: &Link, contender: Contender) -> 
     let mut delivered = run.topics.count();
     if contender.is_exactly_once() {
         assert_eq!(delivered, last_count, "the drain had not ended");
-        let read = |topic: &String| isolation::read_committed(&testbed.kafka.address(), topic);
+        let read = |topic: &String| isolation::read_committed(&run.topics.address, topic);
         delivered = run
             .topics
             .names
@@ -217,6 +233,7 @@ async fn run_relay(backlog: &Backlog<'_>, link: &Link, contender: Contender) -> 
         forwarder_cpu: forwarder_cpu.map(per_million),
         temporary_bytes: None,
         peak_megabytes: Some(peak),
+        footprint: Some(footprint),
         stop_seconds: Some(shutdown_time.as_secs_f64()),
         longest_unconfirmed_seconds: Some(stalls.longest.as_secs_f64()),
         confirmed_at_the_end: is_outboxd.then_some(confirmed),
@@ -251,7 +268,7 @@ async fn run_baseline(backlog: &Backlog<'_>, link: &Link, contender: Contender) 
     let (arguments, events) =
         Baseline::arguments(contender, &spec, backlog.shape.events).expect("a baseline contender");
     let temporary_before = backlog.temporary_bytes().await;
-    let (before, forwarder_cpu) = (CpuSnapshot::now(testbed), link.watch_forwarder());
+    let (before, forwarder_cpu) = (CpuSnapshot::now(&testbed.local), link.watch_forwarder());
     let (timing, walsender_cpu) = baseline::run(&arguments).await;
     let forwarder_cpu = forwarder_cpu();
     let known =
@@ -288,6 +305,7 @@ async fn run_baseline(backlog: &Backlog<'_>, link: &Link, contender: Contender) 
         forwarder_cpu: forwarder_cpu.map(per_million),
         temporary_bytes: temporary_bytes.map(|bytes| bytes / events as f64),
         peak_megabytes: None,
+        footprint: None,
         stop_seconds: None,
         longest_unconfirmed_seconds: None,
         confirmed_at_the_end: None,

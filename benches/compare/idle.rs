@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::BenchOptions;
 use crate::contender::{Contender, Goal};
+use crate::footprint::Footprint;
 use crate::latency::{start_relay, write};
 use crate::machine;
 use crate::report::{IdleResult, Report};
@@ -27,6 +28,7 @@ pub async fn measure(testbed: &Testbed, options: &BenchOptions, report: &mut Rep
                 cores: used / IDLE_DURATION.as_secs_f64(),
                 megabytes: machine::resident_megabytes(process.pid())
                     .expect("the relay is running"),
+                footprint: Footprint::of(&process, run.destination),
             };
             println!("{idle}");
             report.idles.push(idle);

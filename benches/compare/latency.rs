@@ -17,7 +17,7 @@ use crate::testbed::Testbed;
 const RATES: [u32; 3] = [100, 1000, 5000];
 /// The default rate on every link but the main one.
 const FURTHER_LINK_RATES: [u32; 1] = [1000];
-const LOAD_DURATION: Duration = Duration::from_secs(20);
+pub const LOAD_DURATION: Duration = Duration::from_secs(20);
 /// Long enough for the JVM's JIT compilation to finish.
 const WARM_UP: Duration = Duration::from_secs(15);
 
@@ -47,8 +47,20 @@ pub async fn start_relay<'t>(
     contender: Contender,
     goal: Goal,
 ) -> (BenchRun<'t>, Relay, RelayProcess) {
-    ensure_database(testbed).await;
     let run = BenchRun::begin(testbed).await;
+    let (relay, process) = start_relay_for(&run, link, contender, goal).await;
+    (run, relay, process)
+}
+
+/// Like [`start_relay`], for a run that has its topics.
+pub async fn start_relay_for(
+    run: &BenchRun<'_>,
+    link: &Link,
+    contender: Contender,
+    goal: Goal,
+) -> (Relay, RelayProcess) {
+    let testbed = run.testbed;
+    ensure_database(testbed).await;
     let sql = testbed.session(DATABASE).await;
     let slot = format!(
         "SELECT pg_create_logical_replication_slot('{}', 'pgoutput')",
@@ -68,7 +80,7 @@ pub async fn start_relay<'t>(
         })
         .await;
     }
-    (run, relay, process)
+    (relay, process)
 }
 
 /// Calls [`load::write`] on the live-load database.
@@ -123,6 +135,7 @@ pub async fn measure_at_rate(
         forwarder_cores,
         all_cores,
         megabytes: machine::resident_megabytes(relay.pid()).unwrap_or_default(),
+        footprint: None,
     }
 }
 
@@ -147,7 +160,7 @@ pub async fn measure(testbed: &Testbed, options: &BenchOptions, report: &mut Rep
         for &(contender, link) in &contenders {
             let (run, _relay, mut process) =
                 start_relay(testbed, link, contender, Goal::Latency).await;
-            let arrivals = Arrivals::subscribe(&testbed.kafka.address(), &run.topics.names);
+            let arrivals = Arrivals::subscribe(&run.topics);
             let mut first = 0;
             let count = write(testbed, 1000, WARM_UP.mul_f64(options.share), first).await;
             arrivals.wait_for(count).await;

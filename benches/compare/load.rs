@@ -10,9 +10,10 @@ use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::message::Message as _;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
+use crate::destination::Topics;
 use crate::support::WAIT_TIMEOUT;
 use crate::support::eventually;
-use crate::testbed::{PARTITIONS, Testbed, client_config};
+use crate::testbed::{Testbed, client_config};
 
 /// The number of writer sessions. Each owns its aggregates, so the event order per key is known.
 const WRITERS: i64 = 8;
@@ -114,8 +115,8 @@ pub struct Arrivals {
 }
 
 impl Arrivals {
-    pub fn subscribe(kafka: &str, topics: &[String]) -> Self {
-        let consumer: BaseConsumer = client_config(kafka)
+    pub fn subscribe(topics: &Topics) -> Self {
+        let consumer: BaseConsumer = client_config(&topics.address)
             .set("group.id", "compare")
             .set("enable.auto.commit", "false")
             .set("isolation.level", "read_committed")
@@ -123,8 +124,8 @@ impl Arrivals {
             .create()
             .expect("a consumer");
         let mut partitions = TopicPartitionList::new();
-        for topic in topics {
-            for partition in 0..PARTITIONS {
+        for topic in &topics.names {
+            for partition in 0..topics.partitions {
                 let (_, end) = consumer
                     .fetch_watermarks(topic, partition, WAIT_TIMEOUT)
                     .expect("the end offset");

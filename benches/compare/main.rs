@@ -22,11 +22,14 @@ mod audit;
 mod backlog;
 mod baseline;
 mod changes;
+mod cluster;
 mod comparison;
 mod contender;
 mod crash;
+mod destination;
 mod drain;
 mod exactly_once;
+mod footprint;
 mod idle;
 mod latency;
 mod load;
@@ -76,23 +79,28 @@ struct BenchOptions {
     runs: usize,
     /// Benchmarks to run: drain, polling-drain, polling-latency, polling-idle, polling-cost, mapped-bare,
     /// mapped-large, mapped-history, changes, audit, wal-cost, rabbitmq, mysql, snapshot-postgresql, snapshot-mysql,
-    /// latency, crash, idle. `polling`, `mapped` and `snapshot` select all with that prefix. Default: all.
+    /// latency, crash, idle, cluster-latency, cluster-drain. `polling`, `mapped`, `snapshot` and `cluster` select all
+    /// with that prefix. Default: all.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Backlogs to drain: single, fifty, million, 1k, 10k, foreign, single-5m, topics-50, topics-500,
     /// expanded, avro, avro-expanded, envelope, envelope-schemas, flat; for rabbitmq: keys, hot-key; for
-    /// mysql: single, single-5m, million, xa, small, tenants-30, tenants-300, large-row. Default: all.
+    /// mysql: single, single-5m, million, xa, small, tenants-30, tenants-300, large-row. Default: all. For cluster:
+    /// single, which is its default, fifty, 10k.
     #[arg(long, value_delimiter = ',')]
     backlog: Vec<String>,
+    /// The brokers and the number of partitions for cluster. Default: all.
+    #[arg(long, value_delimiter = ',')]
+    setup: Vec<cluster::Setup>,
     /// Rates at which to measure latency, in events per second. Default: 100, 1000 and, except for
-    /// polling, 5000.
+    /// polling, 5000. For cluster, it is always 1000.
     #[arg(long, value_delimiter = ',')]
     rate: Vec<u32>,
     /// The outboxd binary to measure. Default: that of this checkout.
     #[arg(long, default_value = env!("CARGO_BIN_EXE_outboxd"), hide_default_value = true)]
     binary: PathBuf,
-    /// Another outboxd binary, such as an earlier release, to include in drain, latency, idle and
-    /// the polling benchmarks.
+    /// Another outboxd binary, such as an earlier release, to include in drain, latency, idle,
+    /// cluster and the polling benchmarks.
     #[arg(long, value_name = "BINARY")]
     against: Option<PathBuf>,
     /// The round trips to PostgreSQL to measure, in milliseconds. Everything runs with the first.
@@ -117,6 +125,7 @@ struct BenchOptions {
     #[arg(long)]
     out: Option<PathBuf>,
     /// Update the tables in benches/README.md, docs/operate/performance.md and README.md, and the chart.
+    /// The tables of cluster, which include README.md's, are updated independently of the others.
     #[arg(long)]
     docs: bool,
 }
@@ -125,6 +134,10 @@ impl BenchOptions {
     fn includes_benchmark(&self, name: &str) -> bool {
         let group = name.split('-').next().unwrap_or(name);
         self.only.is_empty() || self.only.iter().any(|only| only == name || only == group)
+    }
+
+    fn has_only_cluster(&self) -> bool {
+        !self.only.is_empty() && self.only.iter().all(|only| only.starts_with("cluster"))
     }
 
     fn includes_backlog(&self, backlog: &str) -> bool {
@@ -219,5 +232,6 @@ async fn measure(options: &BenchOptions) {
     if options.includes_benchmark("drain") {
         drain::measure(&testbed, options, &mut report).await;
     }
+    Box::pin(cluster::measure(&testbed, options, &mut report)).await;
     println!("\n{}", report.raw_results());
 }

@@ -1,4 +1,4 @@
-//! The links between the relays and PostgreSQL, which `dev/with-network` creates.
+//! The links between the relays and the servers, which `dev/with-network` creates.
 
 use crate::BenchOptions;
 use crate::machine;
@@ -20,6 +20,22 @@ impl Link {
             name: "loopback".to_owned(),
             host: "127.0.0.1".to_owned(),
             forwarder: None,
+        }
+    }
+
+    /// Returns the link to the other namespace that has this round trip.
+    pub fn with_round_trip(milliseconds: u32) -> Self {
+        let links = std::env::var("OUTBOXD_BENCH_LINKS").expect("OUTBOXD_BENCH_LINKS");
+        let prefix = format!("{milliseconds},");
+        let found = links.split(' ').find_map(|link| link.strip_prefix(&prefix));
+        let found = found.unwrap_or_else(|| {
+            panic!("no link has a round trip of {milliseconds} ms; see dev/with-network --help")
+        });
+        let mut fields = found.split(',');
+        Self {
+            name: format!("{milliseconds} ms"),
+            host: fields.next().expect("an address").to_owned(),
+            forwarder: fields.next().map(|pid| pid.parse().expect("a process ID")),
         }
     }
 
@@ -52,24 +68,15 @@ impl Network {
             println!("There is no network namespace, so everything is measured over loopback.");
             return None;
         };
-        let links = std::env::var("OUTBOXD_BENCH_LINKS").expect("OUTBOXD_BENCH_LINKS");
-        let link = |milliseconds: u32| {
-            let prefix = format!("{milliseconds},");
-            let found = links.split(' ').find_map(|link| link.strip_prefix(&prefix));
-            let found = found.unwrap_or_else(|| {
-                panic!("no link has a round trip of {milliseconds} ms; see dev/with-network --help")
-            });
-            let mut fields = found.split(',');
-            Link {
-                name: format!("{milliseconds} ms"),
-                host: fields.next().expect("an address").to_owned(),
-                forwarder: fields.next().map(|pid| pid.parse().expect("a process ID")),
-            }
-        };
         Some(Self {
             namespace,
-            direct: link(0),
-            links: options.round_trip.iter().copied().map(link).collect(),
+            direct: Link::with_round_trip(0),
+            links: options
+                .round_trip
+                .iter()
+                .copied()
+                .map(Link::with_round_trip)
+                .collect(),
         })
     }
 }

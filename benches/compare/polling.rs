@@ -14,6 +14,7 @@ use tokio_postgres::Client;
 pub use self::idle::{IdleQueries, write_idle_table};
 use crate::BenchOptions;
 use crate::contender::RelayProcess;
+use crate::destination::Topics;
 use crate::latency;
 use crate::load::{self, Arrivals};
 use crate::machine;
@@ -22,7 +23,7 @@ use crate::report::{PollingResult, Report};
 use crate::support::database::execute;
 use crate::support::services::scratch_dir;
 use crate::support::{WAIT_TIMEOUT, free_port};
-use crate::testbed::{EVENT_TYPES, Testbed, Topics};
+use crate::testbed::{EVENT_TYPES, Testbed};
 
 /// The environment variable that names a checkout of Open Outbox Relay
 /// (github.com/open-outbox/relay), built with `go build -o relay ./cmd/relay`. If it is unset, only
@@ -259,7 +260,7 @@ async fn measure_latency(
     let topic = format!("{prefix}.{}", EVENT_TYPES[0]);
     poller.fill(sql, &topic, 0).await;
     let mut process = start(poller, testbed, &prefix, &scratch_dir("polled"));
-    let arrivals = Arrivals::subscribe(&testbed.kafka.address(), &topics.names);
+    let arrivals = Arrivals::subscribe(&topics);
     let (statement, duration) = (
         poller.insert_statement(&topic),
         LOAD_DURATION.mul_f64(options.share),

@@ -6,14 +6,14 @@ use crate::backlog::SHAPES;
 use crate::contender::Contender;
 use crate::report::{DrainResult, LatencyResult, Report, median};
 
-const RIVALS: [Contender; 2] = [Contender::DebeziumTuned, Contender::OtherBuild];
+pub const RIVALS: [Contender; 2] = [Contender::DebeziumTuned, Contender::OtherBuild];
 /// Backlogs, each with the one to which it is compared, and that one's label.
 const BACKLOG_PAIRS: [(&str, &str, &str); 2] = [
     ("topics-500", "topics-50", "outboxd, 50 topics"),
     ("single-5m", "single", "outboxd, a tenth of the rows"),
 ];
 
-type Figure<T> = fn(&T) -> Option<f64>;
+pub type Figure<T> = fn(&T) -> Option<f64>;
 
 /// Writes a table for drains and one for latencies, unless there is nothing to compare.
 pub fn write_tables(text: &mut String, report: &Report) {
@@ -85,7 +85,7 @@ fn latency_rows(report: &Report) -> String {
 }
 
 /// Formats the ratio of a figure's medians in two sets of runs.
-fn ratio<T>(own: &[&T], other: &[&T], figure: Figure<T>) -> String {
+pub fn ratio<T>(own: &[&T], other: &[&T], figure: Figure<T>) -> String {
     match [own, other].map(|runs| median(runs.iter().copied().filter_map(figure))) {
         [Some(own), Some(other)] => format!("{:.2}", own / other),
         _ => String::new(),

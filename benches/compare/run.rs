@@ -2,12 +2,14 @@
 
 use crate::backlog::Format;
 use crate::contender::{Goal, RelaySpec};
+use crate::destination::{Destination, Topics};
 use crate::network::Link;
 use crate::support::topic;
-use crate::testbed::{EVENT_TYPES, PARTITIONS, Testbed, Topics};
+use crate::testbed::{EVENT_TYPES, PARTITIONS, Testbed};
 
 pub struct BenchRun<'s> {
     pub testbed: &'s Testbed,
+    pub destination: &'s Destination,
     pub slot: String,
     pub prefix: String,
     pub topics: Topics,
@@ -29,7 +31,7 @@ impl<'s> BenchRun<'s> {
                 testbed.create_named_topics(names.collect(), 1).await
             }
         };
-        Self::new(testbed, prefix, topics)
+        Self::new(testbed, &testbed.local, prefix, topics)
     }
 
     /// Like [`Self::begin`], but with the table's own topic, which has all the usual partitions.
@@ -38,12 +40,31 @@ impl<'s> BenchRun<'s> {
         let names = vec![format!("{prefix}.public.outbox")];
         let partitions = PARTITIONS * EVENT_TYPES.len() as i32;
         let topics = testbed.create_named_topics(names, partitions).await;
-        Self::new(testbed, prefix, topics)
+        Self::new(testbed, &testbed.local, prefix, topics)
     }
 
-    fn new(testbed: &'s Testbed, prefix: String, topics: Topics) -> Self {
+    /// Like [`Self::begin`], but on other brokers, whose leader also gets the relay's offsets topic.
+    pub async fn with_destination(testbed: &'s Testbed, destination: &'s Destination) -> Self {
+        let prefix = generate_prefix();
+        destination
+            .create_internal_topic(format!("{prefix}-offsets"))
+            .await;
+        let names = EVENT_TYPES.map(|event_type| format!("{prefix}.{event_type}"));
+        let topics = destination
+            .create_topics(names.into(), destination.partitions)
+            .await;
+        Self::new(testbed, destination, prefix, topics)
+    }
+
+    fn new(
+        testbed: &'s Testbed,
+        destination: &'s Destination,
+        prefix: String,
+        topics: Topics,
+    ) -> Self {
         Self {
             testbed,
+            destination,
             slot: format!("turn_{prefix}"),
             topics,
             prefix,
@@ -58,6 +79,7 @@ impl<'s> BenchRun<'s> {
     ) -> RelaySpec<'t> {
         RelaySpec {
             testbed: self.testbed,
+            destination: self.destination,
             link,
             database,
             slot: &self.slot,
@@ -76,7 +98,7 @@ impl<'s> BenchRun<'s> {
     pub async fn delete_topics(self) {
         self.topics.delete().await;
         let worker_topics = format!("{}-", self.prefix);
-        topic::delete_with_prefix(&self.testbed.kafka.address(), &worker_topics).await;
+        topic::delete_with_prefix(&self.destination.own_address, &worker_topics).await;
     }
 }
 

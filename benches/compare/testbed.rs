@@ -5,20 +5,17 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use rdkafka::ClientConfig;
-use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
-use rdkafka::client::DefaultClientContext;
-use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use tokio_postgres::{Client, NoTls};
 
 use crate::BenchOptions;
 use crate::contender::Contender;
+use crate::destination::{Destination, Topics};
 use crate::network::{Link, Network};
 use crate::support::database::{connect, execute};
+use crate::support::eventually;
 use crate::support::services::{
     DedicatedKafka, DedicatedPostgres, Services, dev_script_path, postgres_version,
 };
-use crate::support::{WAIT_TIMEOUT, eventually};
 
 /// Enough memory and WAL for a large backlog, and no checkpoints or autovacuum during a run.
 const SETTINGS: [&str; 4] = [
@@ -37,6 +34,8 @@ pub const PARTITIONS: i32 = 3;
 /// One PostgreSQL server and one Kafka broker.
 pub struct Testbed {
     pub kafka: DedicatedKafka,
+    /// That broker, as the destination of a run.
+    pub local: Destination,
     binary: PathBuf,
     /// Another outboxd binary to compare with.
     other_build: Option<PathBuf>,
@@ -46,7 +45,7 @@ pub struct Testbed {
     /// The link of the benchmark's own sessions.
     pub own_link: Link,
     /// The server's namespace after [`Self::move_server`].
-    network: Option<Network>,
+    pub network: Option<Network>,
     /// The links over which the relays read the WAL. The first is the main one.
     pub links: Vec<Link>,
 }
@@ -60,6 +59,7 @@ impl Testbed {
         let kafka = DedicatedKafka::start_with(&["--heap", "1g"]);
         let admin = connect(postgres.port(), "postgres").await;
         Self {
+            local: Destination::local(&kafka),
             kafka,
             binary: options.binary.clone(),
             other_build: options.against.clone(),
@@ -210,34 +210,7 @@ impl Testbed {
     }
 
     pub async fn create_named_topics(&self, names: Vec<String>, partitions: i32) -> Topics {
-        let config = client_config(&self.kafka.address());
-        let admin: AdminClient<DefaultClientContext> = config.create().expect("a client");
-        let topics: Vec<NewTopic<'_>> = names
-            .iter()
-            .map(|name| NewTopic::new(name, partitions, TopicReplication::Fixed(1)))
-            .collect();
-        let options = AdminOptions::new();
-        for result in admin
-            .create_topics(&topics, &options)
-            .await
-            .expect("topics")
-        {
-            result.expect("a topic");
-        }
-        let consumer: BaseConsumer = config
-            .clone()
-            .set("group.id", "compare")
-            .set("isolation.level", "read_committed")
-            .create()
-            .expect("a consumer");
-        let topics = Topics {
-            names,
-            partitions,
-            admin,
-            consumer,
-        };
-        eventually("the topics have leaders", async || topics.try_count()).await;
-        topics
+        self.local.create_topics(names, partitions).await
     }
 }
 
@@ -254,47 +227,4 @@ pub fn client_config(kafka: &str) -> ClientConfig {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", kafka);
     config
-}
-
-/// The destination topics of one run.
-pub struct Topics {
-    pub names: Vec<String>,
-    partitions: i32,
-    admin: AdminClient<DefaultClientContext>,
-    consumer: BaseConsumer,
-}
-
-impl Topics {
-    /// Returns the number of offsets that a `read_committed` consumer can read, using one request
-    /// for all partitions. Without transactions, this is the number of records.
-    pub fn count(&self) -> u64 {
-        self.try_count().expect("the end offsets")
-    }
-
-    fn try_count(&self) -> Option<u64> {
-        let mut ends = TopicPartitionList::new();
-        for name in &self.names {
-            for partition in 0..self.partitions {
-                // Used as a timestamp, `Offset::End` requests the end offset.
-                ends.add_partition_offset(name, partition, Offset::End)
-                    .ok()?;
-            }
-        }
-        let found = self.consumer.offsets_for_times(ends, WAIT_TIMEOUT).ok()?;
-        let mut count = 0;
-        for element in found.elements() {
-            match element.offset() {
-                Offset::Offset(end) => count += u64::try_from(end).unwrap_or(0),
-                Offset::End => {}
-                _ => return None,
-            }
-        }
-        Some(count)
-    }
-
-    pub async fn delete(self) {
-        let names: Vec<&str> = self.names.iter().map(String::as_str).collect();
-        let deleted = self.admin.delete_topics(&names, &AdminOptions::new());
-        deleted.await.expect("the topics are deleted");
-    }
 }

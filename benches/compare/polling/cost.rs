@@ -4,11 +4,12 @@ use std::time::{Duration, Instant};
 
 use super::{Build, PAYLOAD, connector_properties, spawn};
 use crate::contender::RelayProcess;
+use crate::destination::Topics;
 use crate::machine;
 use crate::support::database::execute;
 use crate::support::eventually;
 use crate::support::services::scratch_dir;
-use crate::testbed::{EVENT_TYPES, Testbed, Topics};
+use crate::testbed::{EVENT_TYPES, Testbed};
 
 const HISTORY_ROWS: [f64; 2] = [100_000.0, 1_000_000.0];
 /// The time after the start that is not measured. Idle polls reach their longest interval in it.

@@ -154,6 +154,10 @@ impl DedicatedKafka {
         format!("127.0.0.1:{}", self.read_port(&format!("{name}-port")))
     }
 
+    pub fn port(&self) -> u16 {
+        self.port
+    }
+
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
