@@ -35,7 +35,8 @@ fn window_grows_for_a_backlog_and_shrinks_after_it() {
             run.deliver(&[event("k")]).await;
             run.commit(&with_keys(600, event)).await;
             let has_grown = || run.in_flight_and_limit() == (4 * WINDOW, 4 * WINDOW);
-            run.catch("the largest window is full", has_grown).await;
+            run.wait_until("the largest window is full", has_grown)
+                .await;
 
             run.wait_for_pending([]).await;
             let has_shrunk = || run.in_flight_and_limit() == (0, WINDOW);
