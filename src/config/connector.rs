@@ -56,8 +56,8 @@ pub(crate) struct Settings {
     pub(crate) transactions: Option<TransactionOptions>,
     /// The limits on events in flight.
     pub(crate) delivery: DeliveryOptions,
-    /// Whether more events than [`DeliveryOptions::max_queue_size`] may be in flight while the broker
-    /// needs them.
+    /// Whether more events than [`DeliveryOptions::max_queue_size`] may be in flight while the
+    /// broker needs them.
     pub(crate) can_grow_window: bool,
     /// The action taken on a failure that needs manual intervention (`outboxd.on.fatal`; rule R9).
     pub(crate) on_fatal: OnFatal,

@@ -1,18 +1,19 @@
 //! Enlarges the default window while it holds back a log whose broker keeps acknowledging.
 //!
-//! A distant or replicated broker needs more events in flight than a local one. A fixed larger window
-//! would also fill whenever any broker pauses, and cost memory and duplicates for nothing.
+//! A distant or replicated broker needs more events in flight than a local one. A fixed larger
+//! window would also fill whenever any broker pauses, and cost memory and duplicates for nothing.
 
 use std::time::{Duration, Instant};
 
 use super::ack::Limits;
 
-/// The time over which the waits are added up. It outlasts a broker's warm-up or a garbage collection.
+/// The time over which the waits are added up. It outlasts a broker's warm-up or a garbage
+/// collection.
 const PERIOD: Duration = Duration::from_secs(1);
 /// The longest time between two reports that a round trip explains. A longer one is a pause.
 const MAX_SILENCE: Duration = Duration::from_millis(150);
-/// The ratio of the largest window to the configured one. The default of 8192 then stays well within
-/// the transactions that a reconnection recognises (rule R4).
+/// The ratio of the largest window to the configured one. The default of 8192 then stays well
+/// within the transactions that a reconnection recognises (rule R4).
 const MAX_GROWTH: usize = 4;
 /// The periods within which the broker must be able to acknowledge a grown window. Behind a slow
 /// link, a longer queue would only fail the readiness probe and let a shutdown time out.
@@ -66,8 +67,8 @@ impl WindowGrowth {
         }
     }
 
-    /// Returns the window's limits. A grown window pays for each event's overhead from its bytes, so
-    /// that it never takes more memory than the configured one can (rule R5).
+    /// Returns the window's limits. A grown window pays for each event's overhead from its bytes,
+    /// so that it never takes more memory than the configured one can (rule R5).
     pub(super) fn limits(&self) -> Limits {
         if self.events == self.configured.events {
             return self.configured;
@@ -97,8 +98,8 @@ impl WindowGrowth {
         }
     }
 
-    /// Decides on the size if a period has ended, and returns whether one has. The window doubles if
-    /// the loop has mostly waited for it, and shrinks as the rate falls.
+    /// Decides on the size if a period has ended, and returns whether one has. The window doubles
+    /// if the loop has mostly waited for it, and shrinks as the rate falls.
     pub(super) fn review(&mut self, now: Instant) -> bool {
         let elapsed = now.saturating_duration_since(self.period.start);
         if elapsed < PERIOD {

@@ -5,9 +5,9 @@ use std::ops::Range;
 use super::ciphers;
 use crate::config::resolve::stores::pem;
 
-/// The values of `batch.size` from Java's default to librdkafka's. In Java they limit one partition's
-/// part of a request, but librdkafka's request has only one partition, so they would throttle it. A
-/// smaller value is a deliberate limit in either client.
+/// The values of `batch.size` from Java's default to librdkafka's. In Java they limit one
+/// partition's part of a request, but librdkafka's request has only one partition, so they would
+/// throttle it. A smaller value is a deliberate limit in either client.
 const JAVA_BATCH_SIZES: Range<u64> = 16_384..1_000_000;
 
 /// Returns the librdkafka name and value for a setting, or `None` if the setting has no effect.
