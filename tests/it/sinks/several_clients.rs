@@ -136,6 +136,7 @@ async fn distant_broker_gets_more_clients_only_under_load_and_no_duplicates() {
 async fn polled_backlog_gets_more_clients() {
     let mut site = Site::new().await;
     site.setup.use_polling();
+    site.setup.set("outboxd.poll.keep.days", "0");
     site.proxy.set_fault(Fault::Delayed(ROUND_TRIP));
     let outboxd = site.setup.start().await;
 

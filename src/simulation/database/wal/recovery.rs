@@ -89,6 +89,7 @@ impl State {
         self.holder = None;
         (self.reads, self.resets) = (0, self.resets + 1);
         self.recovery_end = Some(self.wal_end);
+        self.started_at = self.world.elapsed().as_millis() as i64;
     }
 
     fn record_new_server(&self, fault: Fault) {

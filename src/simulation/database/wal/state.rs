@@ -52,6 +52,7 @@ pub(super) struct State {
     /// The timelines before the current one.
     pub(super) timelines: Vec<TimelineSwitch>,
     pub(super) recovery_end: Option<u64>,
+    pub(super) started_at: i64,
     /// The slot that the connector's file names, which may not exist yet.
     pub(super) slot_name: String,
     pub(super) has_slot: bool,
@@ -101,6 +102,7 @@ impl State {
             next_xid: FIRST_XID,
             timelines: Vec::new(),
             recovery_end: None,
+            started_at: 0,
             slot_name: "claims".to_owned(),
             has_slot: options.has_slot,
             held: None,

@@ -25,6 +25,8 @@ pub(crate) struct Observation {
     pub(crate) recovery_end: Option<Lsn>,
     /// The ancestors of the server's timeline, if the caller has looked them up.
     pub(crate) timelines: Vec<TimelineSwitch>,
+    /// The time at which the server was last started, if the caller has looked it up.
+    pub(crate) started_at: Option<i64>,
     pub(crate) slot: Option<ObservedSlot>,
     pub(crate) reads: SlotReads,
     pub(crate) publication: Option<ObservedPublication>,
@@ -183,6 +185,15 @@ FROM pg_catalog.pg_current_snapshot() AS snapshot CROSS JOIN (SELECT {reads}) AS
 LEFT JOIN pg_catalog.pg_replication_slots s ON s.slot_name = $2::text AND NOT s.temporary";
 
 impl Database {
+    /// Returns the time at which the server started, in Unix milliseconds. It also tells the server
+    /// apart from its copies.
+    pub(crate) async fn start_time(&self) -> Result<i64, SourceError> {
+        let sql =
+            "SELECT (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) * 1000)::bigint";
+        let operation = "reading the server's start time";
+        Ok(self.query_one(operation, sql, &[]).await?.get(0))
+    }
+
     /// Observes the slot, the publication and these outbox tables. This locks none of the tables.
     pub(crate) async fn observe(
         &self,
@@ -228,6 +239,7 @@ impl Database {
             time: row.get(3),
             recovery_end: lsn(4),
             timelines: Vec::new(),
+            started_at: None,
             slot: lsn(5).map(|confirmed| ObservedSlot {
                 confirmed,
                 catalog_xmin: row.get::<_, Option<i64>>(6).map(xid),

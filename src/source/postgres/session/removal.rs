@@ -103,12 +103,6 @@ impl Database {
         Ok(publications.collect())
     }
 
-    /// Returns the time at which the server started, which tells it apart from its copies too.
-    pub(crate) async fn start_time(&self) -> Result<String, SourceError> {
-        let sql = "SELECT extract(epoch FROM pg_catalog.pg_postmaster_start_time())::text";
-        Ok(self.query_one(OPERATION, sql, &[]).await?.get(0))
-    }
-
     /// Runs a statement from [`state_removal_sql`].
     pub(crate) async fn remove_state(
         &self,

@@ -98,16 +98,6 @@ pub(crate) fn judge_slot(
     let was_read = was_read_since(&known.record.reads, &now.reads);
     let expected = expected_record(known, was_read);
 
-    let fallback = fallback_mark(known, now);
-    let has_lost_marks = fallback.is_some();
-
-    let is_untouched = expected.is_last && expected.left_at(&now.reads).is_some();
-    let unread_from = if is_untouched && !has_lost_marks {
-        expected.confirmed
-    } else {
-        slot.confirmed
-    };
-
     let may_be_standbys_copy =
         expected.reads.since != now.reads.since && Some(slot.confirmed) <= known.moved_back_from;
     let reason = match find_reason(&expected, slot, now) {
@@ -119,6 +109,16 @@ pub(crate) fn judge_slot(
         SlotReason::AheadOfCheckpoint => !known.record.is_last,
         SlotReason::BehindAndUnread => true,
         _ => false,
+    };
+
+    let fallback = fallback_mark(known, reason, now);
+    let has_lost_marks = fallback.is_some();
+
+    let is_untouched = expected.is_last && expected.left_at(&now.reads).is_some();
+    let unread_from = if is_untouched && !has_lost_marks {
+        expected.confirmed
+    } else {
+        slot.confirmed
     };
 
     SlotJudgement {
@@ -210,7 +210,11 @@ fn expected_record(known: &KnownSlot<'_>, was_read: bool) -> SlotRecord {
 
 /// Returns the mark to use if the known one is not in this server's history. Positions and
 /// transaction IDs are reused after a failover, and differ between clusters, but times remain valid.
-fn fallback_mark(known: &KnownSlot<'_>, now: &Observation) -> Option<GapBoundary> {
+fn fallback_mark(
+    known: &KnownSlot<'_>,
+    reason: SlotReason,
+    now: &Observation,
+) -> Option<GapBoundary> {
     let only_time = GapBoundary {
         time: known.mark.time,
         ..GapBoundary::default()
@@ -219,9 +223,17 @@ fn fallback_mark(known: &KnownSlot<'_>, now: &Observation) -> Option<GapBoundary
         return Some(only_time);
     }
 
-    // A copy of a stopped server keeps its statistics, so only the end of its WAL can reveal it.
     let has_recovered = known.record.reads.since != now.reads.since;
     let recovery_end = known.fork.or(now.recovery_end).filter(|_| has_recovered);
+
+    // A copy of a stopped server keeps its statistics. Once its WAL has passed the mark, nothing tells
+    // it from a restart. If events were certainly missed, their period must allow for that.
+    let may_have_restarted = now.started_at.is_none() || known.mark.time < now.started_at;
+    let is_loss = reason.suspicion() == Some(SuspicionLevel::Definite);
+    if is_loss && may_have_restarted && recovery_end.is_none() {
+        return Some(only_time);
+    }
+
     let common_end = recovery_end.unwrap_or(now.log_end).offset();
     if known.mark.lsn <= common_end {
         return None;
@@ -269,6 +281,7 @@ mod tests {
                 next_xid: Xid(9),
                 log_end: Lsn::new(900),
                 time: 0,
+                started_at: Some(0),
                 recovery_end: None,
                 timelines: Vec::new(),
                 slot: None,

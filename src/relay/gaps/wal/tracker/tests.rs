@@ -24,6 +24,7 @@ impl Server {
             next_xid: Xid(10),
             log_end: Lsn::new(1000),
             time: 0,
+            started_at: Some(0),
             recovery_end: None,
             timelines: Vec::new(),
             slot: Some(ObservedSlot {

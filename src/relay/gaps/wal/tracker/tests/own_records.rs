@@ -312,6 +312,29 @@ fn slot_that_was_moved_back_is_trusted_after_a_failover_only_beyond_the_old_one(
 }
 
 #[test]
+fn gap_covers_reused_transaction_ids_although_a_restored_copy_has_caught_up() {
+    for is_start_known in [true, false] {
+        let mut server = Server::new(true);
+        let copy = server.now.clone();
+        server.deliver();
+        server.deliver();
+        let first = server.run();
+        server.stop(first);
+
+        let time = server.now.time + 1;
+        server.now = Observation {
+            time,
+            started_at: is_start_known.then_some(time),
+            ..copy
+        };
+        let lost = [(); 9].map(|()| server.commit());
+        server.advance_slot();
+        assert_eq!(server.observe(&mut process(2), START), [false]);
+        server.assert_gap_covers(lost[0]);
+    }
+}
+
+#[test]
 fn mark_from_before_a_restore_hides_no_change_to_the_publication() {
     let mut server = Server::new(true);
     let copy = server.now.clone();
