@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use rdkafka::error::KafkaError;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::OwnedHeaders;
 use rdkafka::producer::BaseRecord;
 
@@ -16,6 +16,13 @@ pub(crate) type KafkaRecord<'r> = BaseRecord<'r, [u8], [u8], usize>;
 
 /// The reason that the client has not accepted a record, and the record's headers.
 pub(crate) type Rejection = (KafkaError, Option<OwnedHeaders>);
+
+/// Returns whether a rejected record is to be offered again. After a fatal error, the error callback
+/// reports the cause.
+pub(super) fn is_temporary(error: &KafkaError) -> bool {
+    use RDKafkaErrorCode::{Fatal, QueueFull};
+    matches!(error.rdkafka_error_code(), Some(QueueFull | Fatal))
+}
 
 /// An idempotent Kafka client.
 ///

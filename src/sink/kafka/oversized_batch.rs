@@ -18,7 +18,7 @@ const MIN_RECORD_OVERHEAD: usize = 7;
 #[derive(Default)]
 pub(super) struct OversizedBatch {
     /// The producer's `batch.size`.
-    max_bytes: usize,
+    pub(super) max_bytes: usize,
     rejected: Mutex<Option<RejectedRecords>>,
 }
 

@@ -59,8 +59,8 @@ struct State {
 struct Clients {
     /// The number of clients besides the first.
     extra: usize,
-    /// The client that was last given a partition.
-    latest: usize,
+    /// The number of times that a partition has been dealt to a client.
+    turns: usize,
     /// The number of partitions that have records in flight.
     busy_partitions: usize,
 }
@@ -163,11 +163,17 @@ impl OrderedPartitioner {
         self.state().clients.busy_partitions
     }
 
-    /// Returns whether a partition has records in flight, or `None` if it has never had any.
-    pub(super) fn is_busy(&self, topic: &str, partition: i32) -> Option<bool> {
+    /// Returns the number of a partition's records in flight, or `None` if it has never had any.
+    pub(super) fn in_flight(&self, topic: &str, partition: i32) -> Option<usize> {
         let state = self.state();
-        let partition = state.topics.get(topic)?.partitions.get(&partition)?;
-        Some(partition.in_flight > 0)
+        Some(
+            state
+                .topics
+                .get(topic)?
+                .partitions
+                .get(&partition)?
+                .in_flight,
+        )
     }
 
     /// Spreads the partitions over this many clients besides the first. Each partition admits no
@@ -311,8 +317,10 @@ impl PartitionState {
     fn assign(&mut self, extra_clients: usize, clients: &mut Clients) {
         let mut client = FIRST_CLIENT;
         if extra_clients > 0 {
-            client = (clients.latest + 1) % (extra_clients + 1);
-            clients.latest = client;
+            // The first client is not paced, so it takes a share only if there is just one other.
+            let lowest = usize::from(extra_clients > 1);
+            client = extra_clients - clients.turns % (extra_clients + 1 - lowest);
+            clients.turns += 1;
         }
 
         self.is_open &= client == self.client;

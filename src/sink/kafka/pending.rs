@@ -15,11 +15,11 @@ pub(super) struct PendingRecords {
     /// Sorted, so that a simulated run releases the topics in the same order each time.
     queues: BTreeMap<String, VecDeque<QueuedKafkaRecord>>,
     /// The maximum size of a value that is copied into a queue.
-    max_value_bytes: usize,
+    pub(super) max_value_bytes: usize,
 }
 
 /// A copy of a record, without its topic.
-struct QueuedKafkaRecord {
+pub(super) struct QueuedKafkaRecord {
     partition: Option<i32>,
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
@@ -28,9 +28,32 @@ struct QueuedKafkaRecord {
     opaque: usize,
 }
 
+impl From<KafkaRecord<'_>> for QueuedKafkaRecord {
+    fn from(record: KafkaRecord<'_>) -> Self {
+        Self {
+            partition: record.partition,
+            key: record.key.map(<[u8]>::to_vec),
+            value: record.payload.map(<[u8]>::to_vec),
+            timestamp: record.timestamp,
+            headers: record.headers,
+            opaque: record.delivery_opaque,
+        }
+    }
+}
+
 impl QueuedKafkaRecord {
+    /// Returns the size of the key and the value.
+    pub(super) fn size(&self) -> usize {
+        self.key.iter().chain(&self.value).map(Vec::len).sum()
+    }
+
+    /// Restores a record that was lent, and has not been sent.
+    pub(super) fn take_back(&mut self, headers: Option<OwnedHeaders>) {
+        self.headers = headers;
+    }
+
     /// Returns the record, which takes the headers with it.
-    fn lend_record<'r>(&'r mut self, topic: &'r str) -> KafkaRecord<'r> {
+    pub(super) fn lend_record<'r>(&'r mut self, topic: &'r str) -> KafkaRecord<'r> {
         BaseRecord {
             topic,
             partition: self.partition,
@@ -83,19 +106,12 @@ impl PendingRecords {
             return Err(SinkError::Full);
         }
 
-        let pending = QueuedKafkaRecord {
-            partition: record.partition,
-            key: record.key.map(<[u8]>::to_vec),
-            value: record.payload.map(<[u8]>::to_vec),
-            timestamp: record.timestamp,
-            headers: record.headers,
-            opaque: record.delivery_opaque,
-        };
+        let topic = record.topic;
+        let pending = QueuedKafkaRecord::from(record);
         match queue {
             Some(queue) => queue.push_back(pending),
             None => {
-                self.queues
-                    .insert(record.topic.to_owned(), [pending].into());
+                self.queues.insert(topic.to_owned(), [pending].into());
             }
         }
         Ok(None)
@@ -114,7 +130,7 @@ impl PendingRecords {
                     partitions.admit(topic, pending.partition, pending.key.as_deref())
             {
                 if let Err(headers) = send(pending.lend_record(topic), route) {
-                    pending.headers = headers;
+                    pending.take_back(headers);
                     break;
                 }
                 queue.pop_front();

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{Header, OwnedHeaders};
 
-use super::client::{KafkaClient, KafkaRecord, RecordClient};
+use super::client::{KafkaClient, KafkaRecord, RecordClient, is_temporary};
 use super::context::{from_opaque, to_opaque};
 use super::partitions::{FIRST_CLIENT, Route};
 use super::pending::PendingRecords;
@@ -36,11 +36,12 @@ pub(crate) struct OrderedProducer<C: KafkaClient> {
 
 impl<C: KafkaClient> OrderedProducer<C> {
     pub(crate) fn new(client: C, placement: Option<FixedPartition>, spread: SpreadOptions) -> Self {
+        let pending = PendingRecords::new(client.max_message_bytes());
         Self {
-            spread: Spread::new(spread),
+            spread: Spread::new(spread, pending.max_value_bytes),
             reports: Arc::clone(&client.context().reports),
             placement,
-            pending: PendingRecords::new(client.max_message_bytes()),
+            pending,
             is_gathering: false,
             client,
         }
@@ -51,8 +52,7 @@ impl<C: KafkaClient> OrderedProducer<C> {
     }
 
     fn all_clients(&self) -> impl Iterator<Item = &dyn RecordClient> {
-        let extra_clients = self.spread.extra_clients().iter().map(Box::as_ref);
-        std::iter::once(&self.client as &dyn RecordClient).chain(extra_clients)
+        std::iter::once(&self.client as &dyn RecordClient).chain(self.spread.extra_clients())
     }
 
     fn purge(&self) {
@@ -80,7 +80,7 @@ impl<C: KafkaClient> OrderedProducer<C> {
             }
 
             let sequence = from_opaque(outgoing.delivery_opaque);
-            match send(&self.client, &self.spread, outgoing, route) {
+            match send(&self.client, &mut self.spread, outgoing, route) {
                 Ok(()) => Ok(()),
                 // The record was accepted earlier, so its rejection can only be a report.
                 Err((SinkError::Refused(failure), _)) => {
@@ -122,7 +122,7 @@ impl<C: KafkaClient> SinkProducer for OrderedProducer<C> {
         let Some((outgoing, route)) = admitted else {
             return Ok(());
         };
-        send(&self.client, &self.spread, outgoing, route).map_err(|(error, _)| error)
+        send(&self.client, &mut self.spread, outgoing, route).map_err(|(error, _)| error)
     }
 
     fn set_memory_share(&mut self, bytes: usize) {
@@ -244,16 +244,13 @@ fn to_kafka_record<'r>(
 /// Passes an admitted record to its client. An error returns the record's headers.
 fn send(
     first: &impl KafkaClient,
-    spread: &Spread,
+    spread: &mut Spread,
     mut record: KafkaRecord<'_>,
     route: Route,
 ) -> Result<(), (SinkError, Option<OwnedHeaders>)> {
     let topic = record.topic;
     record.partition = route.partition;
-    let outcome = match spread.extra_client(route.client) {
-        Some(client) => client.produce(record),
-        None => first.produce(record),
-    };
+    let outcome = spread.produce(first, route.client, record);
 
     outcome.map_err(|(error, headers)| {
         let context = first.context();
@@ -264,11 +261,8 @@ fn send(
         let is_doubtful = is_unknown || route.client != FIRST_CLIENT;
 
         let error = match error {
+            _ if is_temporary(&error) => SinkError::Full,
             _ if is_doubtful && context.partitions.doubt(topic, route) => SinkError::Full,
-            // After a fatal error, the error callback reports the cause.
-            KafkaError::MessageProduction(
-                RDKafkaErrorCode::QueueFull | RDKafkaErrorCode::Fatal,
-            ) => SinkError::Full,
             // The client remembers that the topic was missing, which a new one does not.
             KafkaError::MessageProduction(RDKafkaErrorCode::UnknownTopic)
                 if context.can_create_topics =>

@@ -110,6 +110,17 @@ pub(super) fn max_message_bytes(config: &ClientConfig) -> usize {
         .unwrap_or_default()
 }
 
+/// Raises `linger.ms` to at least this time.
+pub(super) fn require_linger(config: &mut ClientConfig, minimum: Duration) {
+    let minimum = minimum.as_secs_f64() * 1000.0;
+    let millis = config
+        .get("linger.ms")
+        .and_then(|it| it.trim().parse::<f64>().ok());
+    if millis.is_none_or(|millis| millis < minimum) {
+        config.set("linger.ms", minimum.to_string());
+    }
+}
+
 /// Makes a producer transactional.
 pub(super) fn enable_transactions(config: &mut ClientConfig, options: &TransactionOptions) {
     let timeout = options.timeout.as_millis();

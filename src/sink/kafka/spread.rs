@@ -7,15 +7,17 @@
 
 pub(super) mod extra_client;
 pub(super) mod health;
+mod paced_client;
 
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
-use super::client::{KafkaClient, RecordClient};
+use super::client::{KafkaClient, KafkaRecord, RecordClient, Rejection};
 use crate::clock;
 use crate::model::{ExponentialBackoff, quantity, scale_interval};
 use crate::panics::{describe_task_error, inherit_watch};
+use paced_client::PacedClient;
 
 /// The number of requests that an idempotent client has in flight on one connection.
 const REQUESTS_PER_CONNECTION: usize = 5;
@@ -48,7 +50,7 @@ pub(crate) struct SpreadOptions {
 impl SpreadOptions {
     /// The option, and the property that carries it.
     pub(crate) const MAX_CLIENTS: &str = "outboxd.kafka.max.clients";
-    pub(crate) const DEFAULT_MAX_CLIENTS: usize = 8;
+    pub(crate) const DEFAULT_MAX_CLIENTS: usize = 16;
 
     pub(crate) const ONE_CLIENT: Self = Self {
         max_clients: 1,
@@ -74,7 +76,8 @@ impl Demand {
     fn missing_clients(self, partitions: usize, busy_partitions: usize) -> usize {
         let useful = match self.is_queue(busy_partitions) {
             true if self.is_eager => self.limit,
-            true => partitions.min(self.limit),
+            // The first client keeps no partition.
+            true => self.limit.min(partitions + 1),
             false => 0,
         };
         useful.saturating_sub(self.clients)
@@ -86,7 +89,9 @@ pub(super) struct Spread {
     options: SpreadOptions,
     /// The number of clients that the options and the memory share permit.
     limit: usize,
-    extra_clients: Vec<Box<dyn RecordClient>>,
+    extra_clients: Vec<PacedClient>,
+    /// The size of the largest value that may be kept from a client.
+    max_value_bytes: usize,
     queue: QueueTime,
     opening: JoinSet<OpenedClients>,
     delays: ExponentialBackoff,
@@ -95,9 +100,10 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    pub(super) fn new(options: SpreadOptions) -> Self {
+    pub(super) fn new(options: SpreadOptions, max_value_bytes: usize) -> Self {
         Self {
             options,
+            max_value_bytes,
             limit: 1,
             extra_clients: Vec::new(),
             queue: QueueTime::default(),
@@ -108,13 +114,24 @@ impl Spread {
         }
     }
 
-    pub(super) fn extra_clients(&self) -> &[Box<dyn RecordClient>] {
-        &self.extra_clients
+    pub(super) fn extra_clients(&self) -> impl Iterator<Item = &dyn RecordClient> {
+        self.extra_clients.iter().map(|paced| &*paced.client)
     }
 
-    /// Returns the client with this index, unless that is the first.
-    pub(super) fn extra_client(&self, index: usize) -> Option<&dyn RecordClient> {
-        Some(&**self.extra_clients.get(index.checked_sub(1)?)?)
+    /// Passes an admitted record to the client with this index.
+    pub(super) fn produce(
+        &mut self,
+        first: &impl KafkaClient,
+        index: usize,
+        record: KafkaRecord<'_>,
+    ) -> Result<(), Rejection> {
+        match index
+            .checked_sub(1)
+            .and_then(|it| self.extra_clients.get_mut(it))
+        {
+            Some(client) => client.produce(record, first.context()),
+            None => first.produce(record),
+        }
     }
 
     /// No client is added before the first call.
@@ -126,8 +143,7 @@ impl Spread {
         };
     }
 
-    /// Takes the clients that have been opened, or starts to open some. Call this after each poll,
-    /// with whether that has brought acknowledgements. Never blocks.
+    /// Call this after each poll, with whether that has brought acknowledgements. Never blocks.
     pub(super) fn after_poll(&mut self, first: &impl KafkaClient, has_acknowledged: bool) {
         if let Some(opened) = self.opening.try_join_next() {
             self.add(opened.unwrap_or_else(|error| Err(describe_task_error(error))));
@@ -135,12 +151,21 @@ impl Spread {
             partitions.set_extra_clients(self.extra_clients.len());
         }
 
+        if has_acknowledged {
+            for client in &mut self.extra_clients {
+                client.release(first.context());
+            }
+            self.open_if_needed(first);
+        }
+    }
+
+    fn open_if_needed(&mut self, first: &impl KafkaClient) {
         let demand = Demand {
             clients: 1 + self.extra_clients.len(),
             limit: self.limit,
             is_eager: self.options.is_eager,
         };
-        if !has_acknowledged || demand.clients >= demand.limit || !self.opening.is_empty() {
+        if demand.clients >= demand.limit || !self.opening.is_empty() {
             return;
         }
 
@@ -160,7 +185,8 @@ impl Spread {
         match opened {
             Ok(clients) if clients.is_empty() => {}
             Ok(clients) => {
-                self.extra_clients.extend(clients);
+                let pace = |client| PacedClient::new(client, self.max_value_bytes);
+                self.extra_clients.extend(clients.into_iter().map(pace));
                 tracing::info!(
                     "Requests queue for a broker, so the partitions are now spread over {} Kafka clients.",
                     1 + self.extra_clients.len()
@@ -185,7 +211,7 @@ impl Spread {
     /// Closes the clients, and returns once their connections are closed. Each can take a while.
     pub(super) fn close(&mut self) {
         std::thread::scope(|scope| {
-            for mut client in self.extra_clients.drain(..) {
+            for PacedClient { mut client, .. } in self.extra_clients.drain(..) {
                 client.wait_until_unused();
                 // If no thread can be started, the client is dropped here.
                 let body = inherit_watch(move || drop(client));
@@ -251,7 +277,7 @@ mod tests {
         for (clients, partitions, busy, expected) in [
             (1, 96, 5, 0),
             (1, 96, 6, 7),
-            (1, 6, 6, 5),
+            (1, 6, 6, 6),
             (6, 96, 30, 0),
             (6, 96, 31, 2),
         ] {
@@ -267,10 +293,11 @@ mod tests {
     #[test]
     fn memory_share_and_option_each_limit_the_clients() {
         for (max_clients, mebibytes, expected) in [(8, 64, 8), (8, 6, 4), (8, 1, 1), (2, 64, 2)] {
-            let mut spread = Spread::new(SpreadOptions {
+            let options = SpreadOptions {
                 max_clients,
                 is_eager: false,
-            });
+            };
+            let mut spread = Spread::new(options, 0);
             spread.set_memory_share(mebibytes << 20);
             assert_eq!(spread.limit, expected);
         }

@@ -13,7 +13,7 @@ use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic::{self, Record};
 use crate::support::workload::{Anomalies, Workload, verify_delivery};
 
-/// The default of `outboxd.kafka.max.clients`. Each client has one connection to the one broker.
+/// The limit in these tests. Each client has one connection to the one broker.
 const CLIENTS: usize = 8;
 const ALL_CLIENTS_ADDED: &str = "spread over 8 Kafka clients";
 const PARTITIONS: i32 = 24;
@@ -37,6 +37,7 @@ impl Site {
 
         let mut setup = Setup::new(&database);
         setup.use_kafka_proxy(&proxy);
+        setup.set("outboxd.kafka.max.clients", &CLIENTS.to_string());
         setup.set("producer.override.statistics.interval.ms", "500");
         Self {
             database,

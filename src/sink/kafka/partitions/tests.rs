@@ -84,7 +84,7 @@ fn partition_moves_only_with_nothing_in_flight_and_then_starts_alone() {
         assert_eq!(client_of(&partitions, 0), Some(FIRST_CLIENT));
     }
 
-    partitions.set_extra_clients(3);
+    partitions.set_extra_clients(1);
     for _ in 0..2 {
         assert_eq!(client_of(&partitions, 0), None);
         partitions.on_delivered("t", 0);
@@ -100,14 +100,16 @@ fn partition_moves_only_with_nothing_in_flight_and_then_starts_alone() {
 
 #[test]
 fn partitions_are_dealt_evenly() {
-    let partitions = with_topic(12);
-    partitions.set_extra_clients(3);
+    for (extra_clients, expected) in [(1, [6, 6, 0, 0]), (3, [0, 4, 4, 4])] {
+        let partitions = with_topic(12);
+        partitions.set_extra_clients(extra_clients);
 
-    let mut counts = [0; 4];
-    for number in (0..12).step_by(3).chain((0..12).filter(|it| it % 3 != 0)) {
-        counts[client_of(&partitions, number).unwrap()] += 1;
+        let mut counts = [0; 4];
+        for number in 0..12 {
+            counts[client_of(&partitions, number).unwrap()] += 1;
+        }
+        assert_eq!(counts, expected);
     }
-    assert_eq!(counts, [3; 4]);
 }
 
 #[test]

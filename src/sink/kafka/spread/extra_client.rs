@@ -24,7 +24,7 @@ use crate::sink::kafka::access::{KafkaAuth, KafkaClientSettings};
 use crate::sink::kafka::client::{KafkaRecord, RecordClient, Rejection};
 use crate::sink::kafka::context::DeliveryContext;
 use crate::sink::kafka::partitions::OrderedPartitioner;
-use crate::sink::kafka::{KafkaProducer, librdkafka};
+use crate::sink::kafka::{KafkaProducer, librdkafka, settings};
 
 /// The threads of all extra clients in the process. Each thread has up to three open files. With
 /// these, 64 connectors stay within the limits that the manual gives.
@@ -34,6 +34,8 @@ const OWN_THREADS: usize = 2;
 /// The clients that are opened in addition and then closed. They show that the brokers still have
 /// room for the reader and the writer of positions.
 const SPARE_CLIENTS: usize = 2;
+/// The time for handing a batch to a client, which would otherwise send its first records alone.
+const MIN_LINGER: Duration = Duration::from_millis(1);
 /// The time in which a client must reach one leader. A shutdown can wait for it.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -108,7 +110,7 @@ fn find_leaders(metadata: &Metadata, partitions: &OrderedPartitioner) -> Option<
     let mut leaders = BTreeMap::new();
     for topic in metadata.topics() {
         for partition in topic.partitions() {
-            let Some(is_busy) = partitions.is_busy(topic.name(), partition.id()) else {
+            let Some(in_flight) = partitions.in_flight(topic.name(), partition.id()) else {
                 continue;
             };
 
@@ -119,7 +121,7 @@ fn find_leaders(metadata: &Metadata, partitions: &OrderedPartitioner) -> Option<
                 busy_partitions: 0,
             });
             leader.partitions += 1;
-            leader.busy_partitions += usize::from(is_busy);
+            leader.busy_partitions += usize::from(in_flight > 0);
         }
     }
     Some(leaders.into_values().collect())
@@ -155,7 +157,9 @@ impl Opening<'_> {
             index,
             is_in_use: AtomicBool::new(false),
         };
-        let producer = self.settings.config.create_with_context(context);
+        let mut config = self.settings.config.clone();
+        settings::require_linger(&mut config, MIN_LINGER);
+        let producer = config.create_with_context(context);
         let producer: ExtraProducer = producer.map_err(|error| error.to_string())?;
 
         // A poll supplies the token, and discards the errors from before the client is in use.

@@ -83,7 +83,7 @@ impl Testbed {
             }
             if run.has_several_clients() {
                 setup.use_several_kafka_clients();
-                setup.set("outboxd.kafka.max.clients", &PARTITIONS.to_string());
+                setup.set("outboxd.kafka.max.clients", &(PARTITIONS + 1).to_string());
             }
             setup.with_bootstrap_override()
         };
