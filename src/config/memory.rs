@@ -96,6 +96,9 @@ impl Budget {
 }
 
 impl DeliveryOptions {
+    /// The ratio of the largest window that can grow to the configured one.
+    pub(crate) const MAX_GROWTH: usize = 4;
+
     /// Returns the size at which a batch of rows ends.
     pub(crate) fn max_read_bytes(&self) -> usize {
         (self.max_queue_bytes / QUEUE_TO_READ_RATIO).max(MIN_READ_BYTES)

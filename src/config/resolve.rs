@@ -218,10 +218,12 @@ pub(super) fn resolve(
 }
 
 /// Returns whether the connector sends a log at least once, with the default `max.queue.size`, to a
-/// sink that gains from a larger one.
+/// sink that gains from a larger one. A reconnection must still recognise all that it has sent (rule R4).
 fn can_grow_window(reader: &ConfigReader<'_>, config: &Connector) -> bool {
     let queue_size = reader.configured_value(QUEUE_SIZE);
     queue_size.is_none_or(str::is_empty)
+        && config.delivery.resume_transactions
+            >= DeliveryOptions::MAX_GROWTH * config.delivery.max_queue_size
         && config.source().polled().is_none()
         && config.transactions.is_none()
         && config.sink.capabilities().gains_from_larger_window

@@ -108,6 +108,8 @@ pub(super) struct Delivery {
     limits: DeliveryOptions,
     /// `None` if the window keeps its configured size.
     growth: Option<WindowGrowth>,
+    /// The part of the limit on bytes that the producer takes for itself.
+    producer_bytes: usize,
     deferred: Option<DeferredRecord>,
     gathering: Option<Gathering>,
     report_wait: ReportWait,

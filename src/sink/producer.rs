@@ -37,9 +37,19 @@ pub(crate) trait SinkProducer: Send + Sync {
     /// any other error, no further records may be enqueued.
     fn enqueue(&mut self, sequence: Sequence, record: &Record<'_>) -> Result<(), SinkError>;
 
-    /// Sets the connector's current share of the memory for events, which also limits what the
-    /// producer may take for itself (rule R5).
-    fn set_memory_share(&mut self, _bytes: usize) {}
+    /// Takes the connector's current share of the memory for events. Returns the part that the
+    /// producer uses for itself, which is at most half (rule R5).
+    fn share_memory(&mut self, _bytes: usize) -> usize {
+        0
+    }
+
+    /// Returns whether the producer paces records that it has accepted, and sends them only when polled.
+    fn holds_records(&self) -> bool {
+        false
+    }
+
+    /// Sends those records now, because no poll may follow for a long time. Never blocks.
+    fn release_records(&mut self) {}
 
     /// Allows the sink to keep the following records until [`Self::send_gathered`] is called, so
     /// that it can send them in larger batches.

@@ -238,7 +238,7 @@ fn client(reader: &mut ConfigReader<'_>, base: Option<KafkaOptions>) -> Option<R
 /// Returns the property that carries the limit on the producer's clients, if that is configured.
 fn max_clients(reader: &mut ConfigReader<'_>) -> Option<Option<(String, String)>> {
     const OPTION: &str = SpreadOptions::MAX_CLIENTS;
-    let limit = reader.number(OPTION, 1..=32_u64)?;
+    let limit = reader.number(OPTION, 1..=64_u64)?;
     let is_set = reader
         .configured_value(OPTION)
         .is_some_and(|text| !text.is_empty());

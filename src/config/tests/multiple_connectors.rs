@@ -116,6 +116,11 @@ fn only_the_default_window_from_a_log_to_kafka_can_grow() {
         (SqlServerCdc, &[], true),
         (PostgresLog, &[(QUEUE_BYTES, "1000000")], true),
         (PostgresLog, &[("max.queue.size", "8192")], false),
+        (
+            PostgresLog,
+            &[("outboxd.resume.transactions", "10000")],
+            false,
+        ),
         (PostgresLog, &exactly_once, false),
         (PostgresLog, &[("outboxd.sink.type", "stdout")], false),
         (PostgresPoll, &[], false),

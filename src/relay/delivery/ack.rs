@@ -89,6 +89,10 @@ impl<P: Copy + Default + Ord> AckWindow<P> {
         self.limits = limits;
     }
 
+    pub(super) const fn limits(&self) -> Limits {
+        self.limits
+    }
+
     // === Input from the stream ===
 
     /// Starts a transaction.

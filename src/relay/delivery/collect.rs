@@ -21,6 +21,7 @@ impl Delivery {
             self.send_gathered();
         }
 
+        self.share_memory();
         self.take_reports();
         self.resize_window(now);
         self.apply_reports()?;
@@ -35,9 +36,6 @@ impl Delivery {
 
     /// Takes the reports that the window may see now.
     fn take_reports(&mut self) {
-        let producer = &mut self.connection.producer;
-        producer.set_memory_share(self.limits.max_queue_bytes);
-
         if self.connection.take_reports() {
             self.report_wait.reset();
             self.replacement.on_reports(&self.connection.taken_reports);
@@ -154,7 +152,7 @@ impl Delivery {
     }
 
     /// Awaits other work, and meanwhile commits Kafka transactions, which hide their records and
-    /// all later ones from consumers while they are open.
+    /// all later ones from consumers while they are open. Also polls a producer that holds records.
     ///
     /// # Errors
     /// See [`Self::collect`]. The work is completed first.
@@ -163,7 +161,10 @@ impl Delivery {
         work: impl Future<Output = T>,
     ) -> Result<T, Failure> {
         let mut work = std::pin::pin!(work);
-        while (self.is_transactional() && self.in_flight() > 0) || self.has_transaction() {
+        while (self.is_transactional() && self.in_flight() > 0)
+            || self.has_transaction()
+            || self.connection.producer.holds_records()
+        {
             tokio::select! {
                 biased;
                 output = &mut work => return Ok(output),

@@ -17,6 +17,7 @@ const MAX_RECORDS: usize = 4096;
 pub(super) struct Gathering {
     since: Instant,
     pub(super) records: usize,
+    pub(super) bytes: usize,
 }
 
 impl Delivery {
@@ -30,6 +31,7 @@ impl Delivery {
             self.gathering = Some(Gathering {
                 since: clock::now(),
                 records: 0,
+                bytes: 0,
             });
             self.connection.producer.gather();
         }
@@ -39,8 +41,12 @@ impl Delivery {
     /// the next ones can be read while the broker acknowledges them.
     pub(super) fn is_gathering_complete(&self) -> bool {
         let max_records = MAX_RECORDS.min(self.limits.max_queue_size / 2);
-        let is_complete =
-            |it: &Gathering| it.records >= max_records || clock::elapsed(it.since) >= MAX_TIME;
+        let max_bytes = self.window.limits().bytes / 2;
+        let is_complete = |it: &Gathering| {
+            it.records >= max_records
+                || it.bytes >= max_bytes
+                || clock::elapsed(it.since) >= MAX_TIME
+        };
         self.gathering.as_ref().is_some_and(is_complete)
     }
 

@@ -6,15 +6,13 @@
 use std::time::{Duration, Instant};
 
 use super::ack::Limits;
+use crate::config::DeliveryOptions;
 
 /// The time over which the waits are added up. It outlasts a broker's warm-up or a garbage
 /// collection.
 const PERIOD: Duration = Duration::from_secs(1);
 /// The longest time between two reports that a round trip explains. A longer one is a pause.
 const MAX_SILENCE: Duration = Duration::from_millis(150);
-/// The ratio of the largest window to the configured one. The default of 8192 then stays well
-/// within the transactions that a reconnection recognises (rule R4).
-const MAX_GROWTH: usize = 4;
 /// The periods within which the broker must be able to acknowledge a grown window. Behind a slow
 /// link, a longer queue would only fail the readiness probe and let a shutdown time out.
 const MAX_QUEUED_PERIODS: usize = 2;
@@ -111,7 +109,11 @@ impl WindowGrowth {
         let wanted = self.events.saturating_mul(factor);
 
         self.events = wanted
-            .min(self.configured.events.saturating_mul(MAX_GROWTH))
+            .min(
+                self.configured
+                    .events
+                    .saturating_mul(DeliveryOptions::MAX_GROWTH),
+            )
             .min(self.configured.bytes / (period.event_bytes + EVENT_OVERHEAD))
             .min(period.reports.saturating_mul(MAX_QUEUED_PERIODS))
             .max(self.configured.events);

@@ -69,6 +69,7 @@ impl Delivery {
             window: AckWindow::new(window_limits(limits, connection.exactly_once.is_some())),
             limits: *limits,
             growth: None,
+            producer_bytes: 0,
             deferred: None,
             gathering: None,
             report_wait: ReportWait::new(connection.reports.clone(), broker_health.clone()),
@@ -210,6 +211,7 @@ impl Delivery {
     /// Closes the producer. Undelivered records are discarded and will be read again.
     pub(crate) async fn close(mut self) {
         self.update_limits();
+        self.producer_bytes = 0;
         self.reset_window(false);
         self.status.set_in_flight(0, 0, None);
         self.connection.close().await;

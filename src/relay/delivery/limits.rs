@@ -38,13 +38,23 @@ impl Delivery {
         }
     }
 
+    /// Tells the producer the connector's share, and leaves the window what the producer does not take.
+    pub(super) fn share_memory(&mut self) {
+        let producer = &mut self.connection.producer;
+        let taken = producer.share_memory(self.limits.max_queue_bytes);
+        if std::mem::replace(&mut self.producer_bytes, taken) != taken {
+            self.reset_window(self.growth.is_some());
+        }
+    }
+
     /// Gives the window its configured size, and decides whether it can grow from there.
     pub(super) fn reset_window(&mut self, can_grow: bool) {
-        let limits = window_limits(&self.limits, self.is_transactional());
+        let mut limits = window_limits(&self.limits, self.is_transactional());
+        limits.bytes -= self.producer_bytes.min(limits.bytes / 2);
         self.window.set_limits(limits);
         self.growth = can_grow.then(|| WindowGrowth::new(limits, clock::now()));
         self.status
-            .publish_limits(self.limits.max_queue_size, self.limits.max_queue_bytes);
+            .publish_limits(self.limits.max_queue_size, limits.bytes);
     }
 
     /// Records that an event has to wait for room in the window. A snapshot's rows do not count,

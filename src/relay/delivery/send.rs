@@ -113,7 +113,7 @@ impl Delivery {
 
         match outcome {
             Ok(()) => {
-                self.on_enqueued(sequence, record.topic)?;
+                self.on_enqueued(sequence, record.topic, size)?;
                 Ok(true)
             }
             Err(SinkError::Full) => {
@@ -137,9 +137,10 @@ impl Delivery {
     }
 
     /// Tells each part that tracks the records in flight about a new one.
-    fn on_enqueued(&mut self, sequence: Sequence, topic: &str) -> Result<(), Failure> {
+    fn on_enqueued(&mut self, sequence: Sequence, topic: &str, size: usize) -> Result<(), Failure> {
         if let Some(gathering) = &mut self.gathering {
             gathering.records += 1;
+            gathering.bytes += size;
         }
         self.monitoring.batches.on_enqueued(sequence, topic);
         self.resume.on_enqueued(sequence);

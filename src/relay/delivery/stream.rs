@@ -45,6 +45,8 @@ impl Delivery {
     /// Records the loss of the connection. Unconfirmed events are resent on the next one.
     pub(crate) fn on_disconnected(&mut self) {
         self.disconnected_at.get_or_insert_with(clock::now);
+        self.send_gathered();
+        self.connection.producer.release_records();
 
         // The current event has not reached the sink, and starts afresh when it is read again.
         if self.deferred.take().is_some() {

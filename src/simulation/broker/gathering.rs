@@ -36,8 +36,16 @@ impl SinkProducer for WatchedProducer {
         self.0.enqueue(sequence, record)
     }
 
-    fn set_memory_share(&mut self, bytes: usize) {
-        self.0.set_memory_share(bytes);
+    fn share_memory(&mut self, bytes: usize) -> usize {
+        self.0.share_memory(bytes)
+    }
+
+    fn holds_records(&self) -> bool {
+        self.0.holds_records()
+    }
+
+    fn release_records(&mut self) {
+        self.0.release_records();
     }
 
     fn gather(&mut self) {

@@ -15,7 +15,7 @@ use super::client::{KafkaClient, KafkaRecord, RecordClient, is_temporary};
 use super::context::{from_opaque, to_opaque};
 use super::partitions::{FIRST_CLIENT, Route};
 use super::pending::PendingRecords;
-use super::spread::{Spread, SpreadOptions};
+use super::spread::{PacingLimits, Release, Spread, SpreadOptions};
 use super::{FixedPartition, partition_of};
 use crate::model::{Record, Sequence};
 use crate::sink::{DeliveryFailure, DeliveryReport, Reports, SinkError, SinkProbe, SinkProducer};
@@ -37,8 +37,14 @@ pub(crate) struct OrderedProducer<C: KafkaClient> {
 impl<C: KafkaClient> OrderedProducer<C> {
     pub(crate) fn new(client: C, placement: Option<FixedPartition>, spread: SpreadOptions) -> Self {
         let pending = PendingRecords::new(client.max_message_bytes());
+        let batch_bytes = client.context().oversized_batch.max_bytes;
+        let pacing = PacingLimits {
+            record_bytes: pending.max_value_bytes,
+            // The other half is left for the headers.
+            batch_bytes: batch_bytes.min(client.max_message_bytes()) / 2,
+        };
         Self {
-            spread: Spread::new(spread, pending.max_value_bytes),
+            spread: Spread::new(spread, pacing),
             reports: Arc::clone(&client.context().reports),
             placement,
             pending,
@@ -72,25 +78,32 @@ impl<C: KafkaClient> OrderedProducer<C> {
 
     /// Passes the queued records to the client, as far as their order allows.
     fn release_pending(&mut self) {
-        let partitions = &self.client.context().partitions;
-        self.pending.release(partitions, |outgoing, route| {
-            // Nothing may follow a record that has failed (rule R3).
-            if self.reports.is_finished() {
-                return Err(outgoing.headers);
-            }
-
-            let sequence = from_opaque(outgoing.delivery_opaque);
-            match send(&self.client, &mut self.spread, outgoing, route) {
-                Ok(()) => Ok(()),
-                // The record was accepted earlier, so its rejection can only be a report.
-                Err((SinkError::Refused(failure), _)) => {
-                    let outcome = Err(failure);
-                    self.reports.put(DeliveryReport { sequence, outcome });
-                    Ok(())
+        let context = self.client.context();
+        let mut has_sent = false;
+        self.pending
+            .release(&context.partitions, |outgoing, route| {
+                // Nothing may follow a record that has failed (rule R3).
+                if self.reports.is_finished() {
+                    return Err(outgoing.headers);
                 }
-                Err((_, headers)) => Err(headers),
-            }
-        });
+
+                let sequence = from_opaque(outgoing.delivery_opaque);
+                has_sent = true;
+                match send(&self.client, &mut self.spread, outgoing, route, true) {
+                    Ok(()) => Ok(()),
+                    // The record was accepted earlier, so its rejection can only be a report.
+                    Err((SinkError::Refused(failure), _)) => {
+                        let outcome = Err(failure);
+                        self.reports.put(DeliveryReport { sequence, outcome });
+                        Ok(())
+                    }
+                    Err((_, headers)) => Err(headers),
+                }
+            });
+
+        if has_sent {
+            self.spread.release(Release::Sendable, context);
+        }
     }
 }
 
@@ -122,11 +135,19 @@ impl<C: KafkaClient> SinkProducer for OrderedProducer<C> {
         let Some((outgoing, route)) = admitted else {
             return Ok(());
         };
-        send(&self.client, &mut self.spread, outgoing, route).map_err(|(error, _)| error)
+        send(&self.client, &mut self.spread, outgoing, route, false).map_err(|(error, _)| error)
     }
 
-    fn set_memory_share(&mut self, bytes: usize) {
-        self.spread.set_memory_share(bytes);
+    fn share_memory(&mut self, bytes: usize) -> usize {
+        self.spread.share_memory(bytes)
+    }
+
+    fn holds_records(&self) -> bool {
+        self.spread.holds_records()
+    }
+
+    fn release_records(&mut self) {
+        self.spread.release(Release::All, self.client.context());
     }
 
     fn gather(&mut self) {
@@ -247,10 +268,11 @@ fn send(
     spread: &mut Spread,
     mut record: KafkaRecord<'_>,
     route: Route,
+    is_series: bool,
 ) -> Result<(), (SinkError, Option<OwnedHeaders>)> {
     let topic = record.topic;
     record.partition = route.partition;
-    let outcome = spread.produce(first, route.client, record);
+    let outcome = spread.produce(first, route.client, record, is_series);
 
     outcome.map_err(|(error, headers)| {
         let context = first.context();

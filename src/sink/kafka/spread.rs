@@ -14,15 +14,17 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
 use super::client::{KafkaClient, KafkaRecord, RecordClient, Rejection};
+use super::context::DeliveryContext;
 use crate::clock;
 use crate::model::{ExponentialBackoff, quantity, scale_interval};
 use crate::panics::{describe_task_error, inherit_watch};
 use paced_client::PacedClient;
+pub(super) use paced_client::{PacingLimits, Release};
 
 /// The number of requests that an idempotent client has in flight on one connection.
 const REQUESTS_PER_CONNECTION: usize = 5;
-/// The part of a connector's memory share that permits one extra client.
-const BYTES_PER_CLIENT: usize = 2 * 1024 * 1024;
+/// The part of a connector's memory share that an extra client takes. Half of the share stays for events.
+const BYTES_PER_CLIENT: usize = 1024 * 1024;
 
 /// The time for which requests must have queued.
 const QUEUE_TIME: Duration = Duration::from_millis(300);
@@ -50,7 +52,7 @@ pub(crate) struct SpreadOptions {
 impl SpreadOptions {
     /// The option, and the property that carries it.
     pub(crate) const MAX_CLIENTS: &str = "outboxd.kafka.max.clients";
-    pub(crate) const DEFAULT_MAX_CLIENTS: usize = 16;
+    pub(crate) const DEFAULT_MAX_CLIENTS: usize = 32;
 
     pub(crate) const ONE_CLIENT: Self = Self {
         max_clients: 1,
@@ -90,8 +92,7 @@ pub(super) struct Spread {
     /// The number of clients that the options and the memory share permit.
     limit: usize,
     extra_clients: Vec<PacedClient>,
-    /// The size of the largest value that may be kept from a client.
-    max_value_bytes: usize,
+    pacing: PacingLimits,
     queue: QueueTime,
     opening: JoinSet<OpenedClients>,
     delays: ExponentialBackoff,
@@ -100,10 +101,10 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    pub(super) fn new(options: SpreadOptions, max_value_bytes: usize) -> Self {
+    pub(super) fn new(options: SpreadOptions, pacing: PacingLimits) -> Self {
         Self {
             options,
-            max_value_bytes,
+            pacing,
             limit: 1,
             extra_clients: Vec::new(),
             queue: QueueTime::default(),
@@ -118,29 +119,42 @@ impl Spread {
         self.extra_clients.iter().map(|paced| &*paced.client)
     }
 
-    /// Passes an admitted record to the client with this index.
+    /// Passes an admitted record to the client with this index. A series must end with [`Self::release`].
     pub(super) fn produce(
         &mut self,
         first: &impl KafkaClient,
         index: usize,
         record: KafkaRecord<'_>,
+        is_series: bool,
     ) -> Result<(), Rejection> {
         match index
             .checked_sub(1)
             .and_then(|it| self.extra_clients.get_mut(it))
         {
-            Some(client) => client.produce(record, first.context()),
+            Some(client) => client.produce(record, is_series, first.context()),
             None => first.produce(record),
         }
     }
 
-    /// No client is added before the first call.
-    pub(super) fn set_memory_share(&mut self, bytes: usize) {
-        let affordable = 1 + bytes / BYTES_PER_CLIENT;
+    pub(super) fn holds_records(&self) -> bool {
+        self.extra_clients.iter().any(PacedClient::holds_records)
+    }
+
+    /// Hands the clients the records that have been held back from them.
+    pub(super) fn release(&mut self, extent: Release, context: &DeliveryContext) {
+        for client in &mut self.extra_clients {
+            client.release(extent, context);
+        }
+    }
+
+    /// Returns the part of the share that the clients take. None is added before the first call.
+    pub(super) fn share_memory(&mut self, bytes: usize) -> usize {
+        let affordable = 1 + bytes / 2 / BYTES_PER_CLIENT;
         self.limit = match self.options.is_eager {
             true => self.options.max_clients,
             false => self.options.max_clients.min(affordable),
         };
+        self.extra_clients.len().min(affordable - 1) * BYTES_PER_CLIENT
     }
 
     /// Call this after each poll, with whether that has brought acknowledgements. Never blocks.
@@ -152,9 +166,7 @@ impl Spread {
         }
 
         if has_acknowledged {
-            for client in &mut self.extra_clients {
-                client.release(first.context());
-            }
+            self.release(Release::Sendable, first.context());
             self.open_if_needed(first);
         }
     }
@@ -185,7 +197,7 @@ impl Spread {
         match opened {
             Ok(clients) if clients.is_empty() => {}
             Ok(clients) => {
-                let pace = |client| PacedClient::new(client, self.max_value_bytes);
+                let pace = |client| PacedClient::new(client, self.pacing);
                 self.extra_clients.extend(clients.into_iter().map(pace));
                 tracing::info!(
                     "Requests queue for a broker, so the partitions are now spread over {} Kafka clients.",
@@ -297,8 +309,12 @@ mod tests {
                 max_clients,
                 is_eager: false,
             };
-            let mut spread = Spread::new(options, 0);
-            spread.set_memory_share(mebibytes << 20);
+            let pacing = PacingLimits {
+                record_bytes: 0,
+                batch_bytes: 0,
+            };
+            let mut spread = Spread::new(options, pacing);
+            spread.share_memory(mebibytes << 20);
             assert_eq!(spread.limit, expected);
         }
     }

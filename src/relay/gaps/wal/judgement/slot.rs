@@ -231,7 +231,10 @@ fn fallback_mark(
     let may_have_restarted = now.started_at.is_none() || known.mark.time < now.started_at;
     let is_loss = reason.suspicion() == Some(SuspicionLevel::Definite);
     if is_loss && may_have_restarted && recovery_end.is_none() {
-        return Some(only_time);
+        return Some(GapBoundary {
+            activity: known.mark.activity.clone(),
+            ..only_time
+        });
     }
 
     let common_end = recovery_end.unwrap_or(now.log_end).offset();
