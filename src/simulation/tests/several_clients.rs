@@ -56,6 +56,7 @@ fn partition_that_one_client_does_not_know_costs_no_error() {
 
             run.wait_for_milestone(Milestone::UnknownPartition).await;
             assert!(run.broker.lock().clients <= 3);
+            assert_eq!(run.errors("rewind"), 0);
             run.finish().await;
         });
     }

@@ -30,6 +30,17 @@ pub(super) struct Route {
     pub(super) client: usize,
     /// `None` if the number of partitions is unknown. The client then calls [`Partitioner::partition`].
     pub(super) partition: Option<i32>,
+    /// Whether the record goes alone, because the client may not have written to its partition yet.
+    pub(super) is_first: bool,
+}
+
+impl Route {
+    /// The route of a record that finds out how many partitions its topic has.
+    const LOOKUP: Self = Self {
+        client: FIRST_CLIENT,
+        partition: None,
+        is_first: true,
+    };
 }
 
 /// A partitioner that sends a client's first record to each partition on its own (rule R3).
@@ -284,16 +295,18 @@ impl TopicState {
             return None;
         }
 
-        let client = match partition {
-            Some(number) => self.partitions.entry(number).or_default().admit(clients)?,
+        let Some(number) = partition else {
             // So could this one, including a partition whose records are with another client.
-            None if self.has_records() => return None,
-            None => {
-                self.is_awaiting_metadata = true;
-                FIRST_CLIENT
-            }
+            self.is_awaiting_metadata = !self.has_records();
+            return self.is_awaiting_metadata.then_some(Route::LOOKUP);
         };
-        Some(Route { client, partition })
+
+        let state = self.partitions.entry(number).or_default();
+        Some(Route {
+            client: state.admit(clients)?,
+            partition,
+            is_first: !state.is_open,
+        })
     }
 }
 

@@ -89,7 +89,9 @@ impl<C: KafkaClient> OrderedProducer<C> {
 
                 let sequence = from_opaque(outgoing.delivery_opaque);
                 has_sent = true;
-                match send(&self.client, &mut self.spread, outgoing, route, true) {
+                // A client must be able to reject a partition that it does not know at once.
+                let is_series = !route.is_first;
+                match send(&self.client, &mut self.spread, outgoing, route, is_series) {
                     Ok(()) => Ok(()),
                     // The record was accepted earlier, so its rejection can only be a report.
                     Err((SinkError::Refused(failure), _)) => {

@@ -5,10 +5,7 @@ use std::collections::BTreeSet;
 use super::*;
 
 const KEY: Option<&[u8]> = Some(b"k");
-const LOOKUP: Option<Route> = Some(Route {
-    client: FIRST_CLIENT,
-    partition: None,
-});
+const LOOKUP: Option<Route> = Some(Route::LOOKUP);
 
 /// Returns a partitioner that has delivered a record to each of the topic's partitions.
 fn with_topic(count: i32) -> OrderedPartitioner {
