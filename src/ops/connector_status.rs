@@ -162,8 +162,11 @@ impl ConnectorStatus {
 
     /// Replaces the configured limits on events and bytes in flight, while the connector runs.
     pub(crate) fn assign_limits(&self, events: usize, bytes: usize) {
-        self.shared.limits.set(events, bytes);
-        self.publish_limits(events, bytes);
+        // The connector may have published what it has made of the same limits.
+        if self.assigned_limits() != Some((events, bytes)) {
+            self.shared.limits.set(events, bytes);
+            self.publish_limits(events, bytes);
+        }
     }
 
     /// Shows the limits on events and bytes in flight that apply now.

@@ -26,13 +26,11 @@ const REQUESTS_PER_CONNECTION: usize = 5;
 /// The part of a connector's memory share that an extra client takes. Half of the share stays for events.
 const BYTES_PER_CLIENT: usize = 1024 * 1024;
 
-/// The time for which requests must have queued.
+/// The time by which the periods with a queue must exceed those without. The gathered records of a
+/// backlog queue briefly even for a broker that keeps up.
 const QUEUE_TIME: Duration = Duration::from_millis(300);
-/// How much more a time without a queue counts. The gathered records of a backlog queue briefly even
-/// for a broker that keeps up.
-const RELIEF_WEIGHT: u32 = 3;
 /// A broker that acknowledges nothing for longer is unhealthy, which more clients would not cure.
-const MAX_SILENCE: Duration = Duration::from_millis(500);
+const MAX_SILENCE: Duration = Duration::from_millis(250);
 
 /// The delays between two attempts to add clients.
 const FIRST_DELAY: Duration = Duration::from_secs(1);
@@ -167,11 +165,11 @@ impl Spread {
 
         if has_acknowledged {
             self.release(Release::Sendable, first.context());
-            self.open_if_needed(first);
         }
+        self.open_if_needed(first, has_acknowledged);
     }
 
-    fn open_if_needed(&mut self, first: &impl KafkaClient) {
+    fn open_if_needed(&mut self, first: &impl KafkaClient, has_acknowledged: bool) {
         let demand = Demand {
             clients: 1 + self.extra_clients.len(),
             limit: self.limit,
@@ -184,8 +182,9 @@ impl Spread {
         let now = clock::now();
         let context = first.context();
         let is_queue = demand.is_queue(context.partitions.busy_partitions());
-        let has_lasted = self.queue.observe(is_queue, now) || demand.is_eager;
-        if has_lasted && now >= self.next_attempt && context.throttles().longest().is_none() {
+        let has_lasted = self.queue.observe(is_queue, has_acknowledged, now) || demand.is_eager;
+        let is_due = has_lasted && has_acknowledged && now >= self.next_attempt;
+        if is_due && context.throttles().longest().is_none() {
             self.opening.spawn(first.open_extra_clients(demand));
         }
     }
@@ -237,20 +236,28 @@ impl Spread {
 #[derive(Default)]
 struct QueueTime {
     total: Duration,
-    /// The time of the latest acknowledgement, and whether it left a queue.
+    /// The time of the latest poll, and whether it left a queue.
     latest: Option<(Instant, bool)>,
+    acknowledged_at: Option<Instant>,
 }
 
 impl QueueTime {
-    /// Notes an acknowledgement, and returns whether the queue has lasted.
-    fn observe(&mut self, is_queue: bool, now: Instant) -> bool {
+    /// Notes the result of a poll, and returns whether the queue has lasted.
+    fn observe(&mut self, is_queue: bool, has_acknowledged: bool, now: Instant) -> bool {
+        let is_healthy = self
+            .acknowledged_at
+            .is_some_and(|time| now <= time + MAX_SILENCE);
         if let Some((time, was_queue)) = self.latest.replace((now, is_queue)) {
             let elapsed = now.saturating_duration_since(time);
-            self.total = if was_queue && is_queue && elapsed <= MAX_SILENCE {
+            self.total = if was_queue && is_healthy {
                 QUEUE_TIME.min(self.total + elapsed)
             } else {
-                self.total.saturating_sub(elapsed * RELIEF_WEIGHT)
+                self.total.saturating_sub(elapsed)
             };
+        }
+
+        if has_acknowledged {
+            self.acknowledged_at = Some(now);
         }
         self.total >= QUEUE_TIME
     }
@@ -260,25 +267,26 @@ impl QueueTime {
 mod tests {
     use super::*;
 
-    /// Repeats acknowledgements, each after its milliseconds, and returns whether the queue ever lasts.
+    /// Repeats periods, each with its milliseconds and whether requests queue during it. Each ends with
+    /// an acknowledgement. Returns whether the queue ever lasts.
     fn lasts(pattern: &[(u64, bool)]) -> bool {
         let mut queue = QueueTime::default();
         let mut now = Instant::now();
         pattern.iter().cycle().take(1000).any(|(millis, is_queue)| {
+            let has_lasted = queue.observe(*is_queue, true, now);
             now += Duration::from_millis(*millis);
-            queue.observe(*is_queue, now)
+            has_lasted
         })
     }
 
     #[test]
     fn only_a_healthy_broker_that_is_mostly_behind_has_a_lasting_queue() {
-        let (behind, caught_up) = ((5, true), (5, false));
         for (case, pattern, expected) in [
-            ("steady", &[behind][..], true),
-            ("polled batches", &[behind, (200, true), caught_up], true),
-            ("keeps up", &[caught_up], false),
-            ("gathered", &[(40, true), behind, behind, caught_up], false),
-            ("stalling", &[behind, behind, (600, true)], false),
+            ("steady", &[(5, true)][..], true),
+            ("polled batches", &[(80, true), (50, false)], true),
+            ("keeps up", &[(5, false)], false),
+            ("gathered", &[(30, true), (70, false)], false),
+            ("stalling", &[(5, true), (600, true)], false),
         ] {
             assert_eq!(lasts(pattern), expected, "{case}");
         }

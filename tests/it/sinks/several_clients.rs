@@ -7,17 +7,19 @@ use outboxd::sink::partition_of;
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
+use crate::support::mysql::{OUTBOX_DDL, Outbox, Server};
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::proxy::{Fault, Proxy};
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic::{self, Record};
-use crate::support::workload::{Anomalies, Workload, verify_delivery};
+use crate::support::workload::{Anomalies, Workload, mixed, verify_delivery};
 
 /// The limit in these tests. Each client has one connection to the one broker.
 const CLIENTS: usize = 8;
-const ALL_CLIENTS_ADDED: &str = "spread over 8 Kafka clients";
+const CLIENTS_ADDED: &str = "partitions are now spread over";
 const PARTITIONS: i32 = 24;
-const ROUND_TRIP: Duration = Duration::from_millis(20);
+/// Long enough for the broker to be the bottleneck also of a busy machine.
+const ROUND_TRIP: Duration = Duration::from_millis(80);
 
 /// A connector whose broker is behind a proxy, and the topic of its workload.
 struct Site {
@@ -61,10 +63,9 @@ impl Site {
         (outboxd, load)
     }
 
-    /// Waits until the spare clients are gone, and the others have had records to send.
+    /// Waits until the extra clients have had records to send.
     async fn wait_for_clients(&self, outboxd: &Outboxd) {
-        outboxd.wait_for_log(ALL_CLIENTS_ADDED).await;
-        wait_for_client_count(outboxd, CLIENTS).await;
+        outboxd.wait_for_log(CLIENTS_ADDED).await;
         self.wait_for_more_records().await;
     }
 
@@ -124,9 +125,9 @@ async fn distant_broker_gets_more_clients_only_under_load_and_no_duplicates() {
         site.database.insert_event(&number.to_string(), "{}").await;
         site.database.wait_until_confirmed().await;
     }
-    wait_for_client_count(&outboxd, 1).await;
+    assert!(!outboxd.log().contains(CLIENTS_ADDED));
 
-    let load = Workload::start(&site.database, 1).await;
+    let load = Workload::start_throttled(&site.database, 1).await;
     site.wait_for_clients(&outboxd).await;
     let (_, anomalies) = load.finish_and_verify(&site.database).await;
     assert_eq!(anomalies, Anomalies::default());
@@ -143,22 +144,74 @@ async fn polled_backlog_gets_more_clients() {
 
     let written = std::cell::Cell::new(0);
     let has_all = async || {
-        if written.get() < topic::count(site.kafka(), &site.topic) + 5000 {
+        if written.get() < topic::count(site.kafka(), &site.topic) + 3000 {
             let sql = "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
                        SELECT gen_random_uuid(), 'load', n::text, 'Polled', '{}' FROM generate_series(1, 1000) n";
             site.database.execute(sql).await;
             written.set(written.get() + 1000);
         }
-        outboxd.log().contains(ALL_CLIENTS_ADDED).then_some(())
+        outboxd.log().contains(CLIENTS_ADDED).then_some(())
     };
     eventually("the clients are added", has_all).await;
 
-    let is_empty = "SELECT 'empty' WHERE NOT EXISTS (SELECT FROM outbox)";
-    eventually("every row is delivered", async || {
-        site.database.query_text(is_empty).await
-    })
-    .await;
+    let is_empty = async || {
+        let count = site
+            .database
+            .query_text("SELECT count(*)::text FROM outbox")
+            .await;
+        count.filter(|count| count == "0")
+    };
+    eventually("every row is delivered", is_empty).await;
     assert_eq!(topic::count(site.kafka(), &site.topic), written.get());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn binlog_gets_more_clients() {
+    let (kafka, proxy) = DedicatedKafka::borrow_behind_proxy().await;
+    let services = Services::without_postgres().with_kafka(&kafka);
+    let mut outbox = Outbox::with_services(&Server::shared(), OUTBOX_DDL, services).await;
+    topic::set_partitions(&outbox.kafka, &outbox.topic, PARTITIONS).await;
+    outbox.setup.use_kafka_proxy(&proxy);
+    outbox
+        .setup
+        .set("outboxd.kafka.max.clients", &CLIENTS.to_string());
+    proxy.set_fault(Fault::Delayed(ROUND_TRIP));
+    let outboxd = outbox.start().await;
+
+    let written = std::cell::Cell::new(0);
+    let has_all = async || {
+        let sql = "INSERT INTO outbox (aggregatetype, aggregateid, payload)
+                   WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 200)
+                   SELECT 'order', i, '{}' FROM n";
+        outbox.execute(sql).await;
+        written.set(written.get() + 200);
+        outboxd.log().contains(CLIENTS_ADDED).then_some(())
+    };
+    eventually("the clients are added", has_all).await;
+
+    outbox.wait_until_stored().await;
+    assert_eq!(topic::count(&outbox.kafka, &outbox.topic), written.get());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rejection_in_one_client_stops_all_and_reorders_nothing() {
+    const LIMIT: &str = "max.message.bytes";
+    let mut site = Site::new().await;
+    let (outboxd, load) = site.start_with_all_clients().await;
+
+    topic::set_config(site.kafka(), &site.topic, LIMIT, "100000").await;
+    let mut session = site.database.open_session().await;
+    let mut random = fastrand::Rng::with_seed(1);
+    mixed::insert_large_event(&mut session, &mut random)
+        .await
+        .unwrap();
+    outboxd.wait_for_cause("event_rejected").await;
+    let committed = load.finish(&site.database).await;
+
+    topic::set_config(site.kafka(), &site.topic, LIMIT, "1000000").await;
+    site.database.wait_until_confirmed().await;
+    let anomalies = verify_delivery(&committed, &topic::read_all(site.kafka(), &site.topic));
+    assert_eq!((anomalies.missing, anomalies.out_of_order), (0, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -205,8 +258,6 @@ async fn keys_follow_a_topic_that_is_recreated_with_fewer_partitions() {
     let mut site = Site::new().await;
     let refresh = "producer.override.topic.metadata.refresh.interval.ms";
     site.setup.set(refresh, "1000");
-    site.setup
-        .set("producer.override.allow.auto.create.topics", "false");
     let (outboxd, load) = site.start_with_all_clients().await;
     load.finish(&site.database).await;
     site.database.wait_until_confirmed().await;

@@ -38,10 +38,11 @@ impl SupervisorState {
             .cloned()
             .chain(self.next_failpoint.take())
             .collect();
-        self.setup.environment = match failpoints.is_empty() {
-            true => Vec::new(),
-            false => vec![("FAILPOINTS".to_owned(), failpoints.join(";"))],
-        };
+        let environment = &mut self.setup.environment;
+        environment.retain(|(name, _)| name != "FAILPOINTS");
+        if !failpoints.is_empty() {
+            environment.push(("FAILPOINTS".to_owned(), failpoints.join(";")));
+        }
         self.outboxd = self.setup.spawn();
         self.outboxd.expect_exit();
     }

@@ -147,7 +147,7 @@ pub fn count_premature_confirmations(
         }
         required_offsets.push(needed.clone());
     }
-    let is_early = |sample: &&Sample| {
+    let is_early = |sample: &Sample| {
         let transactions = &log.transactions;
         let confirmed =
             transactions.partition_point(|transaction| transaction.end_lsn <= sample.confirmed);
@@ -157,5 +157,12 @@ pub fn count_premature_confirmations(
             partitions.any(|(required, end)| end.is_some_and(|end| *required > end))
         })
     };
-    samples.iter().filter(is_early).count()
+
+    let early = Vec::from_iter((0..samples.len()).filter(|index| is_early(&samples[*index])));
+    if let Some(&index) = early.first() {
+        // An end offset that goes back is from a broker that has not noticed its successor yet.
+        let context = &samples[index.saturating_sub(1)..samples.len().min(index + 2)];
+        println!("the first premature sample, between its neighbours: {context:?}");
+    }
+    early.len()
 }

@@ -228,7 +228,11 @@ fn fallback_mark(
 
     // A copy of a stopped server keeps its statistics. Once its WAL has passed the mark, nothing tells
     // it from a restart. If events were certainly missed, their period must allow for that.
-    let may_have_restarted = now.started_at.is_none() || known.mark.time < now.started_at;
+    // An earlier release's record has no time to go by instead.
+    let may_have_restarted = known
+        .mark
+        .time
+        .is_some_and(|time| now.started_at.is_none_or(|start| time < start));
     let is_loss = reason.suspicion() == Some(SuspicionLevel::Definite);
     if is_loss && may_have_restarted && recovery_end.is_none() {
         return Some(GapBoundary {
