@@ -39,6 +39,7 @@ use tokio::sync::{Notify, watch};
 
 pub(in crate::relay) use check::record_skip;
 pub(in crate::relay) use first_start::{Abandonment, FirstStartNote, SnapshotExtent};
+pub(super) use mark::may_be_restored;
 pub(in crate::relay) use stored::KnownCluster;
 pub(crate) use stored::Stored;
 pub(crate) use stores::{Place, State, WalStore};

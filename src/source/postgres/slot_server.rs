@@ -268,7 +268,6 @@ slot_session! {
 
         // Gaps
         fn observe(options: &SourceOptions, tables: &[RelationId]) -> Observation;
-        fn start_time() -> i64;
         fn catalog_writes(xids: &[u32]) -> Vec<CatalogWrites>;
         fn horizon(options: &SourceOptions) -> Horizon;
         fn state_comments(options: &SourceOptions, role: Option<&str>) -> StateComments;

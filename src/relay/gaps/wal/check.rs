@@ -13,7 +13,6 @@ use crate::clock;
 use crate::model::{Cause, ErrorChain, Lsn, Timestamp};
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{Gap, GapKind, Skipped};
-use crate::source::advisory::Advisory;
 use crate::source::postgres::{
     Observation, STATS_DELAY, SlotRecord, SlotSession, SourceError, TimelineSwitch,
     ignore_deferrable_error,
@@ -103,7 +102,7 @@ impl Gaps {
                 state = self.read_state(database, occasion).await?;
             }
             if occasion != Occasion::Check {
-                self.add_history(database, &mut now, &state).await?;
+                now.timelines = self.read_timelines(database, &now, &state).await?;
             }
             if let Some(publication) = &mut now.publication {
                 let xids = self.tracker().changes_to_examine(publication, now.next_xid);
@@ -192,21 +191,9 @@ impl Gaps {
         Ok(observation)
     }
 
-    /// Adds what the judgement of a slot needs to know about the server's restarts and promotions.
-    pub(super) async fn add_history(
-        &self,
-        database: &dyn SlotSession,
-        now: &mut Observation,
-        state: &State,
-    ) -> Result<(), SourceError> {
-        now.started_at = database.start_time().await.unless_refused()?;
-        now.timelines = self.read_timelines(database, now, state).await?;
-        Ok(())
-    }
-
     /// Returns the server's timeline history if it may have been promoted since a relay last read the
     /// slot. A promoted server has its own statistics.
-    async fn read_timelines(
+    pub(super) async fn read_timelines(
         &self,
         database: &dyn SlotSession,
         now: &Observation,

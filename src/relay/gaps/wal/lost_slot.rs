@@ -42,7 +42,7 @@ impl Gaps {
         let mut options = self.source().clone();
         options.slot = slot.clone();
         let mut now = database.observe(&options, &self.table_ids()).await?;
-        self.add_history(database, &mut now, &state).await?;
+        now.timelines = self.read_timelines(database, &now, &state).await?;
 
         let Some(gap) = self.tracker_for_change().hold(&now, is_recovery_slot) else {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Takes a mark from an observation of the server.
+//! Takes a mark from an observation of the server, and says how much of it holds later.
 
 use crate::model::Xid;
 use crate::relay::gaps::ledger::GapBoundary;
@@ -29,11 +29,33 @@ pub(super) fn surviving_mark(mark: &GapBoundary, now: &Observation) -> GapBounda
     let mut activity = mark.activity.iter();
     let has_recovered = !activity.any(|activity| activity.since == now.reads.since);
     if !has_recovered && mark.lsn <= now.log_end.offset() {
+        return start_of_loss(mark, now);
+    }
+
+    GapBoundary {
+        time: mark.time,
+        ..GapBoundary::default()
+    }
+}
+
+/// Returns whether the server may be a copy of itself from before the mark, whose transactions reuse
+/// IDs. A copy of a stopped server needs no recovery and keeps its statistics, so once its WAL has
+/// passed the mark, nothing tells it from a restart. An earlier release's record has no time to go by.
+pub(in crate::relay::gaps) fn may_be_restored(mark: &GapBoundary, now: &Observation) -> bool {
+    let precedes_start = |time| now.started_at.is_none_or(|start| time < start);
+    now.recovery_end.is_none() && mark.time.is_some_and(precedes_start)
+}
+
+/// Returns the start of a period in which events were certainly missed. If the server
+/// [may be restored](may_be_restored), the period goes by time.
+pub(super) fn start_of_loss(mark: &GapBoundary, now: &Observation) -> GapBoundary {
+    if !may_be_restored(mark, now) {
         return mark.clone();
     }
 
     GapBoundary {
         time: mark.time,
+        activity: mark.activity.clone(),
         ..GapBoundary::default()
     }
 }

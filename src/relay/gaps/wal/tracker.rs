@@ -20,7 +20,7 @@ use outboxes::TrackedOutboxes;
 pub(super) use reader::outdates;
 use reader::{KnownSlotPosition, Phase, Reader};
 
-use super::mark::mark_at;
+use super::mark::{mark_at, start_of_loss};
 use super::open_gaps::OpenGaps;
 use super::stored::{PublicationCheckpoint, Stored};
 use super::streamed::Streamed;
@@ -374,6 +374,10 @@ impl Tracker {
         gap.until_xid = now.next_xid.0;
         gap.until_time = Some(now.time);
         gap.routing = gap.routing.or(Some(self.routing_since(&gap.since)));
+        // A precaution keeps its transaction ID, without which its audit could not prove a loss.
+        if !gap.is_tentative {
+            gap.since = start_of_loss(&gap.since, now);
+        }
 
         // Rows that an open gap covers are not reported twice.
         for open in self.gaps().filter(|open| open.kind() == GapKind::Bypass) {

@@ -164,7 +164,7 @@ impl State {
             time: self.world.elapsed().as_millis() as i64,
             recovery_end: self.recovery_end.map(Lsn::new),
             timelines: Vec::new(),
-            started_at: None,
+            started_at: Some(self.started_at),
             slot: self.has_slot.then(|| ObservedSlot {
                 confirmed: Lsn::new(self.confirmed),
                 catalog_xmin: Some(Xid(self.oldest_needed())),

@@ -313,10 +313,6 @@ impl SlotSession for CatalogSession {
         observe.await
     }
 
-    async fn start_time(&self) -> Result<i64> {
-        self.query(|state| state.started_at).await
-    }
-
     async fn catalog_writes(&self, _: &[u32]) -> Result<Vec<CatalogWrites>> {
         self.query(|_| Vec::new()).await
     }

@@ -25,7 +25,7 @@ pub(crate) struct Observation {
     pub(crate) recovery_end: Option<Lsn>,
     /// The ancestors of the server's timeline, if the caller has looked them up.
     pub(crate) timelines: Vec<TimelineSwitch>,
-    /// The time at which the server was last started, if the caller has looked it up.
+    /// The time at which the server was last started, unless the role may not ask for it.
     pub(crate) started_at: Option<i64>,
     pub(crate) slot: Option<ObservedSlot>,
     pub(crate) reads: SlotReads,
@@ -180,7 +180,8 @@ SELECT pg_catalog.pg_snapshot_xmin(snapshot)::text::bigint,
             'files', pg_catalog.hashtextextended(coalesce(string_agg(relfilenode::text, ' ' ORDER BY rel), ''), 0),
             'is_rewritten', coalesce(bool_or(relfilenode NOT IN (0, rel)), false),
             'since', reads.since)::text
-        FROM partitions JOIN pg_catalog.pg_class c ON c.oid = rel)
+        FROM partitions JOIN pg_catalog.pg_class c ON c.oid = rel),
+       pg_catalog.has_function_privilege('pg_catalog.pg_postmaster_start_time()', 'EXECUTE')
 FROM pg_catalog.pg_current_snapshot() AS snapshot CROSS JOIN (SELECT {reads}) AS reads
 LEFT JOIN pg_catalog.pg_replication_slots s ON s.slot_name = $2::text AND NOT s.temporary";
 
@@ -227,6 +228,10 @@ impl Database {
             let lsn: Option<PgLsn> = row.get(index);
             lsn.map(|lsn| Lsn::new(lsn.into()))
         };
+        let started_at = match row.get(14) {
+            true => Some(self.start_time().await?),
+            false => None,
+        };
         // Truncation yields the 32-bit id.
         let xid = |number: i64| Xid(number as u32);
         let application: Option<&str> = row.get(9);
@@ -239,7 +244,7 @@ impl Database {
             time: row.get(3),
             recovery_end: lsn(4),
             timelines: Vec::new(),
-            started_at: None,
+            started_at,
             slot: lsn(5).map(|confirmed| ObservedSlot {
                 confirmed,
                 catalog_xmin: row.get::<_, Option<i64>>(6).map(xid),

@@ -15,7 +15,7 @@ use crate::relay::event::ids::IdHash;
 use crate::relay::gaps::ledger::{BackfillState, Gap, GapScope, Skipped};
 use crate::relay::gaps::resolve::audit::GapAudit;
 use crate::relay::gaps::resolve::resolver::AuditPermit;
-use crate::relay::gaps::wal::{Gaps, WalStore};
+use crate::relay::gaps::wal::{Gaps, WalStore, may_be_restored};
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::source::postgres::{
@@ -107,7 +107,8 @@ impl GapAudit {
         }
         let events = StoredEvents::Wal(config);
         let now = database.observe(source, &ids(&outboxes)).await?;
-        let has_all_rows = gap.has_only_new_tables && gap.since.xid.is_none();
+        let has_all_rows =
+            gap.has_only_new_tables && gap.since.xid.is_none() && gap.since.time.is_none();
         // Transaction ids mean nothing in another cluster.
         let mut gap = gap.clone();
         if gap.system != now.reads.system {
@@ -153,7 +154,7 @@ impl GapAudit {
         let blind_spot = blind_spot.or_else(|| find_unseen_predecessor(&gap));
         let is_doubt_unfounded =
             doubt.is_none() && blind_spot.is_some() && gap.has_backfill(BackfillState::Sent);
-        let doubt = doubt.or(blind_spot);
+        let doubt = doubt.or(blind_spot).or_else(|| find_restart(&gap, &now));
 
         restrict(&mut rows, range, &gap);
         omit_filtered(&mut rows, &gap, config);
@@ -322,6 +323,15 @@ fn find_unseen_predecessor(gap: &Gap) -> Option<String> {
     let reason = "an outbox was recreated, and a table that had its name in between would have left no trace";
     let is_recreated = !gap.recreated.is_empty() && gap.has_backfill(BackfillState::Sent);
     is_recreated.then(|| reason.to_owned())
+}
+
+/// Returns the doubt about a precaution whose transaction IDs a restored server may have reused.
+fn find_restart(gap: &Gap, now: &Observation) -> Option<String> {
+    let reason = "the server has restarted, and if its files were restored from a copy, only an audit \
+                  with --all finds every missing event";
+    let is_doubtful =
+        gap.is_tentative && gap.since.xid.is_some() && may_be_restored(&gap.since, now);
+    is_doubtful.then(|| reason.to_owned())
 }
 
 fn ids<'o>(outboxes: impl IntoIterator<Item = &'o OutboxFacts>) -> Vec<RelationId> {

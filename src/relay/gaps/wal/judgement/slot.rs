@@ -111,7 +111,7 @@ pub(crate) fn judge_slot(
         _ => false,
     };
 
-    let fallback = fallback_mark(known, reason, now);
+    let fallback = fallback_mark(known, now);
     let has_lost_marks = fallback.is_some();
 
     let is_untouched = expected.is_last && expected.left_at(&now.reads).is_some();
@@ -210,11 +210,7 @@ fn expected_record(known: &KnownSlot<'_>, was_read: bool) -> SlotRecord {
 
 /// Returns the mark to use if the known one is not in this server's history. Positions and
 /// transaction IDs are reused after a failover, and differ between clusters, but times remain valid.
-fn fallback_mark(
-    known: &KnownSlot<'_>,
-    reason: SlotReason,
-    now: &Observation,
-) -> Option<GapBoundary> {
+fn fallback_mark(known: &KnownSlot<'_>, now: &Observation) -> Option<GapBoundary> {
     let only_time = GapBoundary {
         time: known.mark.time,
         ..GapBoundary::default()
@@ -225,22 +221,6 @@ fn fallback_mark(
 
     let has_recovered = known.record.reads.since != now.reads.since;
     let recovery_end = known.fork.or(now.recovery_end).filter(|_| has_recovered);
-
-    // A copy of a stopped server keeps its statistics. Once its WAL has passed the mark, nothing tells
-    // it from a restart. If events were certainly missed, their period must allow for that.
-    // An earlier release's record has no time to go by instead.
-    let may_have_restarted = known
-        .mark
-        .time
-        .is_some_and(|time| now.started_at.is_none_or(|start| time < start));
-    let is_loss = reason.suspicion() == Some(SuspicionLevel::Definite);
-    if is_loss && may_have_restarted && recovery_end.is_none() {
-        return Some(GapBoundary {
-            activity: known.mark.activity.clone(),
-            ..only_time
-        });
-    }
-
     let common_end = recovery_end.unwrap_or(now.log_end).offset();
     if known.mark.lsn <= common_end {
         return None;

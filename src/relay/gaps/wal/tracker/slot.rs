@@ -6,6 +6,7 @@ use crate::relay::gaps::ledger::Gap;
 use crate::relay::gaps::wal::judgement::{
     KnownSlot, SlotJudgement, SlotReason, SuspicionLevel, judge_slot,
 };
+use crate::relay::gaps::wal::mark::start_of_loss;
 use crate::relay::gaps::wal::streamed::Streamed;
 use crate::source::postgres::{Observation, ObservedSlot, SlotRecord};
 
@@ -54,7 +55,7 @@ impl Tracker {
                 "replication slot {} was lost after {}",
                 self.settings.slot, record.confirmed
             ),
-            since: mark,
+            since: start_of_loss(&mark, now),
             ..Gap::default()
         })
     }

@@ -314,23 +314,25 @@ fn slot_that_was_moved_back_is_trusted_after_a_failover_only_beyond_the_old_one(
 #[test]
 fn gap_covers_reused_transaction_ids_although_a_restored_copy_has_caught_up() {
     for is_start_known in [true, false] {
-        let mut server = Server::new(true);
-        let copy = server.now.clone();
-        server.deliver();
-        server.deliver();
-        let first = server.run();
-        server.stop(first);
+        for lose_events in [Server::advance_slot, Server::republish_outbox] {
+            let mut server = Server::new(true);
+            let copy = server.now.clone();
+            server.deliver();
+            server.deliver();
+            let first = server.run();
+            server.stop(first);
 
-        let time = server.now.time + 1;
-        server.now = Observation {
-            time,
-            started_at: is_start_known.then_some(time),
-            ..copy
-        };
-        let lost = [(); 9].map(|()| server.commit());
-        server.advance_slot();
-        assert_eq!(server.observe(&mut process(2), START), [false]);
-        server.assert_gap_covers(lost[0]);
+            let time = server.now.time + 1;
+            server.now = Observation {
+                time,
+                started_at: is_start_known.then_some(time),
+                ..copy
+            };
+            let lost = [(); 9].map(|()| server.commit());
+            lose_events(&mut server);
+            assert_eq!(server.observe(&mut process(2), START), [false]);
+            server.assert_gap_covers(lost[0]);
+        }
     }
 }
 
@@ -349,7 +351,7 @@ fn mark_from_before_a_restore_hides_no_change_to_the_publication() {
 }
 
 #[test]
-fn mark_that_a_failover_may_have_cut_off_has_no_transaction() {
+fn mark_that_a_failover_or_a_restore_may_have_cut_off_has_no_transaction() {
     let mut now = Server::new(true).now;
     now.activity.since = now.reads.since;
     let mark = mark_at(&now, None);
@@ -357,6 +359,13 @@ fn mark_that_a_failover_may_have_cut_off_has_no_transaction() {
     // This recovery is older than the mark.
     now.recovery_end = Some(Lsn::new(mark.lsn - 1));
     assert_eq!(surviving_mark(&mark, &now), mark);
+
+    let restarted = Observation {
+        started_at: Some(now.time + 1),
+        recovery_end: None,
+        ..now.clone()
+    };
+    assert_eq!(surviving_mark(&mark, &restarted).xid, None);
 
     // The second of two failovers can end after the mark, although the first has cut it off.
     now.reads.since += 1;
