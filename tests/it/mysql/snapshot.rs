@@ -1,6 +1,7 @@
 //! The snapshot of the rows that predate a connector.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use crate::support::mysql::{Outbox, Server, insert_sql};
 use crate::support::outboxd::Outboxd;
@@ -121,6 +122,35 @@ async fn configured_order_and_filter_hold_while_the_sort_keys_change() {
         .run_command("replay", &["--id=9", "--id=10", "--id=8", "--apply"]);
     replay.assert_exit(0, &[]);
     assert!(outbox.delivered_ids().ends_with(&[8, 9, 10]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replay_misses_no_row_whose_sort_key_moves_behind_its_pages() {
+    let (kafka, proxy) = DedicatedKafka::borrow_behind_proxy().await;
+    let services = Services::without_postgres().with_kafka(&kafka);
+    let ddl = create_with_random_key("outbox", ", version int");
+    let mut outbox = Outbox::with_services(&Server::shared(), &ddl, services).await;
+    outbox.setup.set("outboxd.snapshot.order.by", "version");
+    outbox.setup.set("max.queue.size", "10");
+    outbox.setup.set("max.batch.size", "5");
+    outbox.setup.use_small_limits();
+    outbox.setup.use_kafka_proxy(&proxy);
+    // These are more rows than one list has.
+    outbox.execute(&insert_many(1, 1200, 1)).await;
+    outbox.execute("UPDATE outbox SET version = id").await;
+
+    proxy.set_fault(Fault::Delayed(Duration::from_millis(100)));
+    let mut replay = outbox.setup.spawn_command("replay", &["--all", "--apply"]);
+    let has_begun = async || outbox.delivered_ids().first().copied();
+    eventually("the replay has begun", has_begun).await;
+    let change = "UPDATE outbox SET version = 0 WHERE id = '1100'";
+    outbox.execute(change).await;
+    proxy.set_fault(Fault::None);
+
+    assert_eq!(replay.wait_for_exit().await, 0, "{}", replay.log());
+    let mut ids = outbox.delivered_ids();
+    ids.sort_unstable();
+    assert_eq!(ids, Vec::from_iter(1..=1200));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,11 +1,12 @@
 //! An ordered scan of a table, in bounded memory (rule R5).
 //!
 //! The scan lists the identities of the next rows, and then fetches those rows. Ordinarily, each list
-//! is a query for the rows that follow the last one listed, so the scan misses a row whose sort key
-//! changes. With a cursor, all lists are parts of one result, and it returns each row that exists
-//! throughout.
+//! is a query for the rows that follow the last one listed. Such pages miss a row whose sort key
+//! changes, so a second pass follows the table's key, for which the scan keeps 8 bytes per row. With a
+//! cursor, all lists are parts of one result. Either way, each row that exists throughout is returned.
 
 use std::collections::VecDeque;
+use std::hash::{BuildHasher, RandomState};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -35,6 +36,11 @@ pub(super) struct Scan {
     layout: Layout,
     identity: Identity,
     order: SortKey,
+    /// The order of the second pass, if one is needed and has not begun.
+    key_order: Option<SortKey>,
+    /// The hashes of the identities that the first of two passes has listed.
+    first_pass: Vec<u64>,
+    hasher: RandomState,
     list_rows: usize,
     /// The condition on the rows that are returned, and that on those which a page lists.
     condition: String,
@@ -100,6 +106,12 @@ impl Scan {
         Ok(Self {
             identity: Identity::new(&layout, &key)?,
             order: SortKey::new(&layout, &order, is_steady)?,
+            key_order: match order.starts_with(&key) {
+                true => None,
+                false => Some(SortKey::new(&layout, &key, is_steady)?),
+            },
+            first_pass: Vec::new(),
+            hasher: RandomState::new(),
             list_rows: scale_limit(match order == key {
                 true => INDEXED_LIST_ROWS,
                 false => SORTED_LIST_ROWS,
@@ -141,7 +153,7 @@ impl Scan {
         fetch_size: &mut FetchSize,
     ) -> Result<Vec<StoredRow>> {
         loop {
-            if self.listed.is_empty() && !self.has_listed_all {
+            while self.listed.is_empty() && !self.has_listed_all {
                 self.list_next(connection).await?;
             }
             let ids = Vec::from_iter(self.listed.iter().take(fetch_size.rows()).cloned());
@@ -168,10 +180,7 @@ impl Scan {
 
     async fn list_next(&mut self, connection: &Connection) -> Result<()> {
         let Some(cursor) = &mut self.cursor else {
-            let query = self.list_query(false, self.list_rows);
-            self.list(connection, &format!("SELECT {query}")).await?;
-            self.has_listed_all = self.listed.len() < self.list_rows;
-            return Ok(());
+            return self.list_page(connection).await;
         };
 
         let mut has_null = false;
@@ -182,6 +191,31 @@ impl Scan {
         self.has_listed_all = !cursor.fetch(scale_limit(INDEXED_LIST_ROWS), add).await?;
         if has_null {
             return Err(no_key(&self.layout));
+        }
+        Ok(())
+    }
+
+    async fn list_page(&mut self, connection: &Connection) -> Result<()> {
+        let is_first_page = self.position.is_none();
+        let query = self.list_query(false, self.list_rows);
+        self.list(connection, &format!("SELECT {query}")).await?;
+        self.has_listed_all = self.listed.len() < self.list_rows;
+
+        let hash = |id: &RowId| self.hasher.hash_one(id);
+        if self.key_order.is_none() {
+            self.listed
+                .retain(|id| self.first_pass.binary_search(&hash(id)).is_err());
+            return Ok(());
+        }
+
+        self.first_pass.extend(self.listed.iter().map(hash));
+        // A single page has missed nothing.
+        let needs_second_pass = self.has_listed_all && !is_first_page;
+        if let Some(key_order) = self.key_order.take_if(|_| needs_second_pass) {
+            self.first_pass.sort_unstable();
+            self.order = key_order;
+            self.position = None;
+            self.has_listed_all = false;
         }
         Ok(())
     }
