@@ -33,18 +33,12 @@ pub struct Sampler {
 impl Sampler {
     pub fn start(database: &TestDatabase, topic: &str, partitions: i32) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let consumer = ClientConfig::new()
-            .set("bootstrap.servers", &database.services.kafka)
-            // The markers of a transaction reach its partitions after the commit has succeeded.
-            .set("isolation.level", "read_uncommitted")
-            .create()
-            .expect("failed to create the Kafka consumer");
         let worker = Worker {
             port: database.services.pg_port,
             name: database.name.clone(),
             topic: topic.to_owned(),
             partitions,
-            consumer,
+            kafka: database.services.kafka.clone(),
             stop: Arc::clone(&stop),
         };
         let task = tokio::spawn(worker.run());
@@ -62,13 +56,14 @@ struct Worker {
     name: String,
     topic: String,
     partitions: i32,
-    consumer: BaseConsumer,
+    kafka: String,
     stop: Arc<AtomicBool>,
 }
 
 impl Worker {
     async fn run(self) -> Vec<Sample> {
         let mut samples: Vec<Sample> = Vec::new();
+        let mut consumer = self.create_consumer();
         while !self.stop.load(Ordering::Relaxed) {
             let session = connect_with_retry(self.port, &self.name).await;
             // Sample until the session is closed, for example by a server restart.
@@ -79,7 +74,14 @@ impl Worker {
                     .last()
                     .is_none_or(|last| last.confirmed != confirmed);
                 if is_new {
-                    let end_offsets = tokio::task::block_in_place(|| self.fetch_end_offsets());
+                    let end_offsets =
+                        tokio::task::block_in_place(|| self.fetch_end_offsets(&consumer));
+                    // The consumer would keep asking a suspended leader, which answers with its old
+                    // offsets once it resumes. A new consumer looks the leaders up.
+                    if end_offsets.contains(&None) {
+                        let old = std::mem::replace(&mut consumer, self.create_consumer());
+                        tokio::task::spawn_blocking(move || drop(old));
+                    }
                     samples.push(Sample {
                         confirmed,
                         end_offsets,
@@ -91,6 +93,15 @@ impl Worker {
         samples
     }
 
+    fn create_consumer(&self) -> BaseConsumer {
+        ClientConfig::new()
+            .set("bootstrap.servers", &self.kafka)
+            // The markers of a transaction reach its partitions after the commit has succeeded.
+            .set("isolation.level", "read_uncommitted")
+            .create()
+            .expect("failed to create the Kafka consumer")
+    }
+
     async fn query_confirmed_lsn(&self, session: &Client) -> Option<u64> {
         let sql = "SELECT coalesce(confirmed_flush_lsn, '0/0') FROM pg_replication_slots WHERE slot_name = $1";
         let row = session.query_one(sql, &[&self.name]).await.ok()?;
@@ -99,12 +110,10 @@ impl Worker {
 
     /// Fetches the end offsets in parallel, because each request is slow. Returns `None` for a
     /// partition whose leader does not respond: an offset fetched later would be weaker evidence.
-    fn fetch_end_offsets(&self) -> Vec<Option<i64>> {
+    fn fetch_end_offsets(&self, consumer: &BaseConsumer) -> Vec<Option<i64>> {
         let end = |partition| {
             let timeout = Duration::from_millis(500);
-            let watermarks = self
-                .consumer
-                .fetch_watermarks(&self.topic, partition, timeout);
+            let watermarks = consumer.fetch_watermarks(&self.topic, partition, timeout);
             Some(watermarks.ok()?.1)
         };
         std::thread::scope(|scope| {
