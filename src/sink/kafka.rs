@@ -17,6 +17,7 @@ mod driver;
 mod errors;
 pub(crate) mod findings;
 mod inspect;
+mod leaders;
 mod librdkafka;
 mod new_topic;
 mod offset_topic;

@@ -1,6 +1,5 @@
 //! Tests with a new client whether a new producer would work, without sending a record.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -11,6 +10,7 @@ use super::access::KafkaClientSettings;
 use super::admin::{self, AdminConnection};
 use super::blocking::run_blocking;
 use super::diagnosis::least_replicated;
+use super::leaders::partition_by_leader;
 
 /// What a client that has logged in has learnt about the topic.
 #[derive(Debug, PartialEq, Eq)]
@@ -92,12 +92,7 @@ impl Trial<'_> {
 
     fn reach_leaders(&self, topic: &MetadataTopic) -> Result<(), String> {
         let name = topic.name();
-        let partitions = topic.partitions().iter();
-        let by_leader: BTreeMap<i32, i32> = partitions
-            .map(|partition| (partition.leader(), partition.id()))
-            .collect();
-
-        for (leader, partition) in by_leader {
+        for (leader, partition) in partition_by_leader(topic) {
             if leader < 0 {
                 return Err(format!(
                     "partition {partition} of topic {name} has no leader"

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::metadata::Metadata;
 use rdkafka::{ClientConfig, TopicPartitionList};
 
@@ -16,6 +16,7 @@ use super::native::reading::has_events;
 use super::native::{AdminError, Request};
 use crate::sink::kafka::access::KafkaClientSettings;
 use crate::sink::kafka::blocking::{CONNECTING_TIMEOUT, retry_timeout};
+use crate::sink::kafka::leaders;
 use crate::sink::{BrokerError, BrokerErrorKind};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -111,23 +112,16 @@ impl AdminConnection {
         }
     }
 
-    /// Logs in to a partition's leader, by asking it for the offsets. `Write` permits that, and a
-    /// service that refuses it has responded too.
+    /// Logs in to a partition's leader.
     pub(in crate::sink::kafka) fn reach_leader(
         &self,
         topic: &str,
         partition: i32,
         timeout: Duration,
     ) -> Result<(), BrokerError> {
-        let response = self.client.fetch_watermarks(topic, partition, timeout);
+        let response = leaders::reach_leader(self.client.client(), topic, partition, timeout);
         self.serve_events();
-
-        match response {
-            Ok(_) | Err(KafkaError::MetadataFetch(RDKafkaErrorCode::TopicAuthorizationFailed)) => {
-                Ok(())
-            }
-            Err(error) => Err(self.explain(&error)),
-        }
+        response.map_err(|error| self.explain(&error))
     }
 
     /// Returns the cluster's ID, which the client learns from its first response.

@@ -1,6 +1,5 @@
 //! The health check's requests on the connections of extra clients.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use rdkafka::producer::{BaseProducer, Partitioner, Producer, ProducerContext};
 
 use crate::sink::kafka::KafkaProducer;
 use crate::sink::kafka::context::DeliveryContext;
+use crate::sink::kafka::leaders::{partition_by_leader, reach_leader};
 
 /// The requests that any of a producer's clients can make, until it is closed.
 trait Requests {
@@ -26,11 +26,8 @@ impl<C: ProducerContext<P>, P: Partitioner> Requests for Weak<BaseProducer<C, P>
     }
 
     fn reaches_leader(&self, topic: &str, partition: i32, timeout: Duration) -> bool {
-        self.upgrade().is_some_and(|it| {
-            it.client()
-                .fetch_watermarks(topic, partition, timeout)
-                .is_ok()
-        })
+        self.upgrade()
+            .is_some_and(|it| reach_leader(it.client(), topic, partition, timeout).is_ok())
     }
 }
 
@@ -75,12 +72,12 @@ pub(in crate::sink::kafka) fn holds_working_connections(
         return false;
     };
 
-    let partitions = topic.partitions().iter();
-    let by_leader: BTreeMap<i32, i32> = partitions.map(|it| (it.leader(), it.id())).collect();
-    by_leader.into_iter().all(|(leader, partition)| {
-        leader >= 0
-            && clients
-                .iter()
-                .any(|it| it.reaches_leader(name, partition, timeout))
-    })
+    partition_by_leader(topic)
+        .into_iter()
+        .all(|(leader, partition)| {
+            leader >= 0
+                && clients
+                    .iter()
+                    .any(|it| it.reaches_leader(name, partition, timeout))
+        })
 }
