@@ -34,7 +34,7 @@ const RATE: u32 = 1000;
 
 /// The rates and seconds of the load before a measurement. The JVM compiles a method after a
 /// number of calls, so Debezium starts with a higher rate.
-const OUTBOXD_WARM_UP: &[(u32, u64)] = &[(RATE, 3)];
+const OUTBOXD_WARM_UP: &[(u32, u64)] = &[(RATE, 6)];
 const DEBEZIUM_WARM_UP: &[(u32, u64)] = &[(4 * RATE, 15), (RATE, 15)];
 /// The duration of the load that warms up the brokers, once.
 const BROKER_WARM_UP: Duration = Duration::from_secs(40);

@@ -21,6 +21,7 @@ impl WatchedProducer {
         let spread = SpreadOptions {
             max_clients: access.world().options.max_clients,
             is_eager: true,
+            ..SpreadOptions::ONE_CLIENT
         };
         Self(OrderedProducer::new(
             Client::new(access, reports),

@@ -54,6 +54,7 @@ impl OrderedProducer<Librdkafka> {
         let mut context = DeliveryContext::new(Arc::clone(&reports), settings.auth());
         context.oversized_batch = OversizedBatch::new(settings::batch_size(options));
         context.trusted = TrustedCertificates::read(&settings.config);
+        let trust_store_bytes = context.trusted.client_bytes(&config);
         context.partitions =
             OrderedPartitioner::new(options.key_partitioner(), settings::sticky_time(options));
         context.can_create_topics = auto_creator.is_some();
@@ -79,7 +80,7 @@ impl OrderedProducer<Librdkafka> {
         let spread = match transactions {
             // A transaction belongs to one client.
             Some(_) => SpreadOptions::ONE_CLIENT,
-            None => settings::spread_options(options),
+            None => settings::spread_options(options, trust_store_bytes),
         };
         Ok(Self::new(client, options.placement.clone(), spread))
     }

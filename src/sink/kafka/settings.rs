@@ -86,10 +86,11 @@ pub(super) fn sticky_time(options: &KafkaOptions) -> Duration {
     Duration::from_millis(millis.unwrap_or(DEFAULT_STICKY_MILLIS))
 }
 
-pub(super) fn spread_options(options: &KafkaOptions) -> SpreadOptions {
+pub(super) fn spread_options(options: &KafkaOptions, trust_store_bytes: usize) -> SpreadOptions {
     let max_clients = number(options, SpreadOptions::MAX_CLIENTS);
     SpreadOptions {
         max_clients: max_clients.unwrap_or(SpreadOptions::DEFAULT_MAX_CLIENTS),
+        trust_store_bytes,
         is_eager: always_spreads(),
     }
 }

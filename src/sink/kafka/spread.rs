@@ -23,12 +23,13 @@ pub(super) use paced_client::{PacingLimits, Release};
 
 /// The number of requests that an idempotent client has in flight on one connection.
 const REQUESTS_PER_CONNECTION: usize = 5;
-/// The part of a connector's memory share that an extra client takes. Half of the share stays for events.
+/// The part of a connector's memory share that an extra client takes, unless it trusts many
+/// certificates. Half of the share stays for events.
 const BYTES_PER_CLIENT: usize = 1024 * 1024;
 
 /// The time by which the periods with a queue must exceed those without. The gathered records of a
-/// backlog queue briefly even for a broker that keeps up.
-const QUEUE_TIME: Duration = Duration::from_millis(300);
+/// backlog queue briefly even for a broker that keeps up, and a new broker is slow for about two seconds.
+const QUEUE_TIME: Duration = Duration::from_secs(3);
 /// A broker that acknowledges nothing for longer is unhealthy, which more clients would not cure.
 const MAX_SILENCE: Duration = Duration::from_millis(250);
 
@@ -43,6 +44,8 @@ pub(crate) type OpenedClients = Result<Vec<Box<dyn RecordClient>>, String>;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SpreadOptions {
     pub(crate) max_clients: usize,
+    /// The memory in which each client keeps its own copy of the trusted certificates.
+    pub(crate) trust_store_bytes: usize,
     /// Whether clients are added even without a queue. This is for tests.
     pub(crate) is_eager: bool,
 }
@@ -54,6 +57,7 @@ impl SpreadOptions {
 
     pub(crate) const ONE_CLIENT: Self = Self {
         max_clients: 1,
+        trust_store_bytes: 0,
         is_eager: false,
     };
 }
@@ -147,12 +151,13 @@ impl Spread {
 
     /// Returns the part of the share that the clients take. None is added before the first call.
     pub(super) fn share_memory(&mut self, bytes: usize) -> usize {
-        let affordable = 1 + bytes / 2 / BYTES_PER_CLIENT;
+        let client_bytes = BYTES_PER_CLIENT + self.options.trust_store_bytes;
+        let affordable = 1 + bytes / 2 / client_bytes;
         self.limit = match self.options.is_eager {
             true => self.options.max_clients,
             false => self.options.max_clients.min(affordable),
         };
-        self.extra_clients.len().min(affordable - 1) * BYTES_PER_CLIENT
+        self.extra_clients.len().min(affordable - 1) * client_bytes
     }
 
     /// Call this after each poll, with whether that has brought acknowledgements. Never blocks.
@@ -244,13 +249,14 @@ struct QueueTime {
 impl QueueTime {
     /// Notes the result of a poll, and returns whether the queue has lasted.
     fn observe(&mut self, is_queue: bool, has_acknowledged: bool, now: Instant) -> bool {
+        let required = scale_interval(QUEUE_TIME);
         let is_healthy = self
             .acknowledged_at
             .is_some_and(|time| now <= time + MAX_SILENCE);
         if let Some((time, was_queue)) = self.latest.replace((now, is_queue)) {
             let elapsed = now.saturating_duration_since(time);
             self.total = if was_queue && is_healthy {
-                QUEUE_TIME.min(self.total + elapsed)
+                required.min(self.total + elapsed)
             } else {
                 self.total.saturating_sub(elapsed)
             };
@@ -259,7 +265,7 @@ impl QueueTime {
         if has_acknowledged {
             self.acknowledged_at = Some(now);
         }
-        self.total >= QUEUE_TIME
+        self.total >= required
     }
 }
 
@@ -281,11 +287,13 @@ mod tests {
 
     #[test]
     fn only_a_healthy_broker_that_is_mostly_behind_has_a_lasting_queue() {
+        let warming_up = [[(100, true); 20], [(100, false); 20]].concat();
         for (case, pattern, expected) in [
             ("steady", &[(5, true)][..], true),
             ("polled batches", &[(80, true), (50, false)], true),
             ("keeps up", &[(5, false)], false),
             ("gathered", &[(30, true), (70, false)], false),
+            ("warming up", &warming_up, false),
             ("stalling", &[(5, true), (600, true)], false),
         ] {
             assert_eq!(lasts(pattern), expected, "{case}");
@@ -312,9 +320,16 @@ mod tests {
 
     #[test]
     fn memory_share_and_option_each_limit_the_clients() {
-        for (max_clients, mebibytes, expected) in [(8, 64, 8), (8, 6, 4), (8, 1, 1), (2, 64, 2)] {
+        for (max_clients, mebibytes, trust_store_bytes, expected) in [
+            (8, 64, 0, 8),
+            (8, 6, 0, 4),
+            (8, 6, 1 << 20, 2),
+            (8, 1, 0, 1),
+            (2, 64, 0, 2),
+        ] {
             let options = SpreadOptions {
                 max_clients,
+                trust_store_bytes,
                 is_eager: false,
             };
             let pacing = PacingLimits {

@@ -23,6 +23,7 @@ use crate::sink::DeliveryFailure;
 use crate::sink::kafka::access::{KafkaAuth, KafkaClientSettings};
 use crate::sink::kafka::client::{KafkaRecord, RecordClient, Rejection};
 use crate::sink::kafka::context::DeliveryContext;
+use crate::sink::kafka::leaders::reach_leader;
 use crate::sink::kafka::partitions::OrderedPartitioner;
 use crate::sink::kafka::{KafkaProducer, librdkafka, settings};
 
@@ -34,8 +35,9 @@ const OWN_THREADS: usize = 2;
 /// The clients that are opened in addition and then closed. They show that the brokers still have
 /// room for the reader and the writer of positions.
 const SPARE_CLIENTS: usize = 2;
-/// The time for handing a batch to a client, which would otherwise send its first records alone.
-const MIN_LINGER: Duration = Duration::from_millis(1);
+/// The time for handing a batch to a client, even if this thread is preempted meanwhile. The client would
+/// otherwise send a part, and spin for the rest (see `paced_client`). With 1 ms, that doubles a backlog's CPU time.
+const MIN_LINGER: Duration = Duration::from_millis(3);
 /// The time in which a client must reach one leader. A shutdown can wait for it.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -149,7 +151,7 @@ impl Opening<'_> {
         })
     }
 
-    /// Opens a client, and logs in to each leader by asking it for a partition's offsets.
+    /// Opens a client, and logs in to each leader.
     fn connect(&self, index: usize) -> Result<ExtraProducer, String> {
         let context = ExtraContext {
             shared: Arc::clone(&self.shared),
@@ -171,9 +173,7 @@ impl Opening<'_> {
             }
 
             let (topic, partition) = &leader.example;
-            let response = producer
-                .client()
-                .fetch_watermarks(topic, *partition, TIMEOUT);
+            let response = reach_leader(producer.client(), topic, *partition, TIMEOUT);
             response.map_err(|error| {
                 format!(
                     "the leader of partition {partition} of topic {topic} did not respond ({error})"
