@@ -175,8 +175,8 @@ impl Identity {
         self.key.follows(&values, is_descending)
     }
 
-    /// Returns the condition for 1 to [`MAX_LISTED_ROWS`] rows.
-    pub(super) fn is_one_of(&self, rows: &[RowId]) -> String {
+    /// Returns the condition for one or more rows. It is a lookup for up to [`MAX_LISTED_ROWS`].
+    pub(in crate::source::mysql) fn is_one_of(&self, rows: &[RowId]) -> String {
         let condition = match &self.key.0[..] {
             [column] => {
                 let values = rows.iter().flat_map(RowId::values);

@@ -1,9 +1,9 @@
-//! An ordered scan of a table, in bounded memory (rule R5).
+//! An ordered scan of a table, which returns each row that exists throughout.
 //!
 //! The scan lists the identities of the next rows, and then fetches those rows. Ordinarily, each list
-//! is a query for the rows that follow the last one listed. Such pages miss a row whose sort key
-//! changes, so a second pass follows the table's key, for which the scan keeps 8 bytes per row. With a
-//! cursor, all lists are parts of one result. Either way, each row that exists throughout is returned.
+//! is a query for the rows that follow the last one listed. With a cursor, all lists are parts of one
+//! result. Memory is bounded (rule R5), except for pages in an order other than the key's, which only
+//! commands use: they miss a row whose sort key changes, so the scan remembers what they have listed.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
@@ -36,11 +36,6 @@ pub(super) struct Scan {
     layout: Layout,
     identity: Identity,
     order: SortKey,
-    /// The order of the second pass, if one is needed and has not begun.
-    key_order: Option<SortKey>,
-    /// The hashes of the identities that the first of two passes has listed.
-    first_pass: Vec<u64>,
-    hasher: RandomState,
     list_rows: usize,
     /// The condition on the rows that are returned, and that on those which a page lists.
     condition: String,
@@ -55,6 +50,14 @@ pub(super) struct Scan {
     /// The sort key of the last row listed.
     position: Option<Vec<Option<String>>>,
     has_listed_all: bool,
+    seen: Option<SeenRows>,
+}
+
+/// What it takes to find the rows that a scan's pages have missed.
+struct SeenRows {
+    key_order: SortKey,
+    hasher: RandomState,
+    hashes: Vec<u64>,
 }
 
 impl Scan {
@@ -103,15 +106,15 @@ impl Scan {
         let selected = [stored, computed_names].concat();
         let place = |name: &&str| selected.iter().position(|it| it == name);
         let condition = where_condition(table, selection)?;
+        let seen = SeenRows {
+            key_order: SortKey::new(&layout, &key, is_steady)?,
+            hasher: RandomState::new(),
+            hashes: Vec::new(),
+        };
         Ok(Self {
+            seen: (!order.starts_with(&key)).then_some(seen),
             identity: Identity::new(&layout, &key)?,
             order: SortKey::new(&layout, &order, is_steady)?,
-            key_order: match order.starts_with(&key) {
-                true => None,
-                false => Some(SortKey::new(&layout, &key, is_steady)?),
-            },
-            first_pass: Vec::new(),
-            hasher: RandomState::new(),
             list_rows: scale_limit(match order == key {
                 true => INDEXED_LIST_ROWS,
                 false => SORTED_LIST_ROWS,
@@ -153,9 +156,17 @@ impl Scan {
         fetch_size: &mut FetchSize,
     ) -> Result<Vec<StoredRow>> {
         loop {
-            while self.listed.is_empty() && !self.has_listed_all {
+            if self.listed.is_empty() && !self.has_listed_all {
                 self.list_next(connection).await?;
             }
+            // A single page has missed nothing.
+            let is_due = |seen: &mut SeenRows| seen.hashes.len() >= self.list_rows;
+            if self.listed.is_empty()
+                && let Some(seen) = self.seen.take_if(is_due)
+            {
+                self.list_missed(connection, seen).await?;
+            }
+
             let ids = Vec::from_iter(self.listed.iter().take(fetch_size.rows()).cloned());
             if ids.is_empty() {
                 return Ok(Vec::new());
@@ -196,28 +207,39 @@ impl Scan {
     }
 
     async fn list_page(&mut self, connection: &Connection) -> Result<()> {
-        let is_first_page = self.position.is_none();
         let query = self.list_query(false, self.list_rows);
         self.list(connection, &format!("SELECT {query}")).await?;
         self.has_listed_all = self.listed.len() < self.list_rows;
 
-        let hash = |id: &RowId| self.hasher.hash_one(id);
-        if self.key_order.is_none() {
-            self.listed
-                .retain(|id| self.first_pass.binary_search(&hash(id)).is_err());
+        if let Some(SeenRows { hasher, hashes, .. }) = &mut self.seen {
+            hashes.extend(self.listed.iter().map(|id| hasher.hash_one(id)));
+        }
+        Ok(())
+    }
+
+    /// Searches the table by its key for the rows that no page has listed, and lists them in order.
+    async fn list_missed(&mut self, connection: &Connection, mut seen: SeenRows) -> Result<()> {
+        seen.hashes.sort_unstable();
+        let is_missed = |id: &RowId| {
+            let hash = seen.hasher.hash_one(id);
+            seen.hashes.binary_search(&hash).is_err()
+        };
+
+        let order = std::mem::replace(&mut self.order, seen.key_order);
+        let mut missed = Vec::new();
+        (self.position, self.has_listed_all) = (None, false);
+        while !self.has_listed_all {
+            self.list_page(connection).await?;
+            missed.extend(self.listed.drain(..).filter(is_missed));
+        }
+        if missed.is_empty() {
             return Ok(());
         }
 
-        self.first_pass.extend(self.listed.iter().map(hash));
-        // A single page has missed nothing.
-        let needs_second_pass = self.has_listed_all && !is_first_page;
-        if let Some(key_order) = self.key_order.take_if(|_| needs_second_pass) {
-            self.first_pass.sort_unstable();
-            self.order = key_order;
-            self.position = None;
-            self.has_listed_all = false;
-        }
-        Ok(())
+        (self.order, self.position) = (order, None);
+        self.list_condition = self.identity.is_one_of(&missed);
+        self.list_rows = u32::MAX as usize;
+        self.list_page(connection).await
     }
 
     fn convert(&self, row: &TextRow) -> StoredRow {
