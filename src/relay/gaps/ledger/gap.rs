@@ -48,6 +48,15 @@ impl GapBoundary {
         }
     }
 
+    /// Returns what remains of the mark if positions and transaction IDs may have been reused.
+    pub(crate) fn without_position(&self) -> Self {
+        Self {
+            time: self.time,
+            activity: self.activity.clone(),
+            ..Self::default()
+        }
+    }
+
     /// Returns whether this transaction can have committed after the mark.
     pub(crate) fn may_precede(&self, xid: u32) -> bool {
         self.xid.is_none_or(|first| Xid(xid).follows(Xid(first)))
@@ -382,7 +391,11 @@ impl Gap {
         self.until_xid = later.until_xid;
         self.until_time = later.until_time;
         if (later.since.lsn, later.since.time) < (self.since.lsn, self.since.time) {
-            self.since = later.since;
+            // A mark that has lost its position sorts first, although its time can be later.
+            self.since = match later.since.time <= self.since.time {
+                true => later.since,
+                false => self.since.without_position(),
+            };
         }
         match self.tables.is_empty() || later.tables.is_empty() {
             true => self.tables.clear(),

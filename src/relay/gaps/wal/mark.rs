@@ -26,9 +26,7 @@ pub(super) fn mark_at(now: &Observation, previous: Option<&GapBoundary>) -> GapB
 /// Later transactions then reuse IDs from before the mark. The server shows where only its last recovery
 /// has ended, so any recovery counts, and a mark without statistics cannot rule one out.
 pub(super) fn surviving_mark(mark: &GapBoundary, now: &Observation) -> GapBoundary {
-    let mut activity = mark.activity.iter();
-    let has_recovered = !activity.any(|activity| activity.since == now.reads.since);
-    if !has_recovered && mark.lsn <= now.log_end.offset() {
+    if has_kept_statistics(mark, now) && mark.lsn <= now.log_end.offset() {
         return start_of_loss(mark, now);
     }
 
@@ -39,23 +37,25 @@ pub(super) fn surviving_mark(mark: &GapBoundary, now: &Observation) -> GapBounda
 }
 
 /// Returns whether the server may be a copy of itself from before the mark, whose transactions reuse
-/// IDs. A copy of a stopped server needs no recovery and keeps its statistics, so once its WAL has
+/// IDs. A copy of a stopped server keeps its statistics, so once its WAL has
 /// passed the mark, nothing tells it from a restart. An earlier release's record has no time to go by.
 pub(in crate::relay::gaps) fn may_be_restored(mark: &GapBoundary, now: &Observation) -> bool {
     let precedes_start = |time| now.started_at.is_none_or(|start| time < start);
-    now.recovery_end.is_none() && mark.time.is_some_and(precedes_start)
+    // After a crash or a failover, the end of recovery shows which marks are lost.
+    let is_history_known = now.recovery_end.is_some() && !has_kept_statistics(mark, now);
+    !is_history_known && mark.time.is_some_and(precedes_start)
+}
+
+fn has_kept_statistics(mark: &GapBoundary, now: &Observation) -> bool {
+    let mut activity = mark.activity.iter();
+    activity.any(|activity| activity.since == now.reads.since)
 }
 
 /// Returns the start of a period in which events were certainly missed. If the server
 /// [may be restored](may_be_restored), the period goes by time.
 pub(super) fn start_of_loss(mark: &GapBoundary, now: &Observation) -> GapBoundary {
-    if !may_be_restored(mark, now) {
-        return mark.clone();
-    }
-
-    GapBoundary {
-        time: mark.time,
-        activity: mark.activity.clone(),
-        ..GapBoundary::default()
+    match may_be_restored(mark, now) {
+        true => mark.without_position(),
+        false => mark.clone(),
     }
 }

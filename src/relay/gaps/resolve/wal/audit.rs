@@ -330,7 +330,7 @@ fn find_restart(gap: &Gap, now: &Observation) -> Option<String> {
     let reason = "the server has restarted, and if its files were restored from a copy, only an audit \
                   with --all finds every missing event";
     let is_doubtful =
-        gap.is_tentative && gap.since.xid.is_some() && may_be_restored(&gap.since, now);
+        gap.is_precaution() && gap.since.xid.is_some() && may_be_restored(&gap.since, now);
     is_doubtful.then(|| reason.to_owned())
 }
 

@@ -172,11 +172,13 @@ async fn find_deletions(
     if !changes.may_have_deleted {
         return Ok(None);
     }
-    let since = gap
-        .since
-        .xid
-        .filter(|_| !gap.has_only_new_tables)
-        .map(|oldest| gap.since.next_xid.unwrap_or(oldest));
+    let reason = "rows have been deleted since the gap began, and they may have been written in it";
+    let since = match gap.since.xid {
+        _ if gap.has_only_new_tables => None,
+        Some(oldest) => Some(gap.since.next_xid.unwrap_or(oldest)),
+        // Older rows would offset the deleted ones.
+        None => return Ok(Some(reason.to_owned())),
+    };
     let since = since.map(Xid).map(RowCondition::SinceTransaction);
     let selection = RowSelection {
         conditions: since
@@ -203,7 +205,6 @@ async fn find_deletions(
         remaining += rows.reader.count(&table.table, &selection).await?;
     }
     let is_accounted_for = changes.written.is_some_and(|written| remaining >= written);
-    let reason = "rows have been deleted since the gap began, and they may have been written in it";
     Ok((!is_accounted_for).then(|| reason.to_owned()))
 }
 

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use super::Tracker;
 use crate::model::{Lsn, RelationId, TableName, list_names};
 use crate::relay::gaps::ledger::{Gap, GapBoundary, KnownTables, OutboxOrigin};
+use crate::relay::gaps::wal::mark::start_of_loss;
 use crate::source::postgres::{Observation, ObservedPublication};
 
 /// The number of failed attempts to publish a new outbox after which a gap opens.
@@ -346,6 +347,7 @@ impl Tracker {
             cause: describe_exclusion(&ended),
             tables: ended,
             ongoing: None,
+            since: start_of_loss(&ongoing.since, now),
             until_xid: now.next_xid.0,
             until_time: Some(now.time),
             ..ongoing.clone()

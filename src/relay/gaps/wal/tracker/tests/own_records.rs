@@ -362,7 +362,6 @@ fn mark_that_a_failover_or_a_restore_may_have_cut_off_has_no_transaction() {
 
     let restarted = Observation {
         started_at: Some(now.time + 1),
-        recovery_end: None,
         ..now.clone()
     };
     assert_eq!(surviving_mark(&mark, &restarted).xid, None);
