@@ -95,7 +95,12 @@ impl ChaosRun {
             _ => WRITERS,
         };
         let load = Workload::start_mixed(&database, writers, random.u64(..)).await;
-        let sampler = Sampler::start(&database, &testbed.topic, testbed::PARTITIONS);
+        let sampler = Sampler::start(
+            &database,
+            &testbed.topic,
+            testbed::PARTITIONS,
+            testbed.leader_lookup.clone(),
+        );
 
         let started = Instant::now();
         let lanes = plan(&mut random);

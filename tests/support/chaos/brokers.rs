@@ -124,8 +124,13 @@ impl Brokers {
     }
 
     /// Suspends the leader of the topic's first partition, in a cluster at least until another
-    /// broker has replaced it.
-    pub async fn suspend_leader(&self, topic: &str, duration: Duration) -> Effect {
+    /// broker has replaced it, and `after_election` has then finished.
+    pub async fn suspend_leader(
+        &self,
+        topic: &str,
+        duration: Duration,
+        after_election: impl Future<Output = ()>,
+    ) -> Effect {
         let cluster = match self {
             Self::Single(kafka, _) => {
                 block_in_place(|| kafka.suspend());
@@ -139,16 +144,23 @@ impl Brokers {
         block_in_place(|| cluster.broker(old).suspend());
         let suspended_at = Instant::now();
         let new = cluster.wait_for_new_leader(old, topic, 0).await;
+        after_election.await;
         sleep(duration.saturating_sub(suspended_at.elapsed())).await;
         cluster.broker(old).resume();
         Ok(format!("leadership moved from broker {old} to {new}"))
     }
 
-    pub async fn disrupt_coordinator(&self, fault: CoordinatorFault) -> Effect {
+    pub async fn disrupt_coordinator(
+        &self,
+        fault: CoordinatorFault,
+        after_election: impl Future<Output = ()>,
+    ) -> Effect {
         let topic = DedicatedCluster::TRANSACTION_LOG;
         match fault {
             CoordinatorFault::Restart { kill } => self.restart_leader(topic, kill).await,
-            CoordinatorFault::Suspend(duration) => self.suspend_leader(topic, duration).await,
+            CoordinatorFault::Suspend(duration) => {
+                self.suspend_leader(topic, duration, after_election).await
+            }
         }
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_postgres::Client;
 use tokio_postgres::types::PgLsn;
@@ -25,19 +26,47 @@ pub struct Sample {
     pub end_offsets: Vec<Option<i64>>,
 }
 
+/// A request that the sampler find every partition's leader. A deposed leader answers with its old
+/// offsets for a while after it resumes, so the sampler must know its successor before that.
+#[derive(Clone, Default)]
+pub struct LeaderLookup(watch::Sender<bool>);
+
+impl LeaderLookup {
+    pub async fn run(&self) {
+        self.0.send_replace(true);
+        let mut changes = self.0.subscribe();
+        let outcome = changes.wait_for(|is_wanted| !is_wanted).await;
+        drop(outcome.expect("the sender is alive"));
+    }
+
+    fn is_wanted(&self) -> bool {
+        *self.0.borrow()
+    }
+
+    fn finish(&self) {
+        self.0.send_replace(false);
+    }
+}
+
 pub struct Sampler {
     stop: Arc<AtomicBool>,
     task: JoinHandle<Vec<Sample>>,
 }
 
 impl Sampler {
-    pub fn start(database: &TestDatabase, topic: &str, partitions: i32) -> Self {
+    pub fn start(
+        database: &TestDatabase,
+        topic: &str,
+        partitions: i32,
+        lookup: LeaderLookup,
+    ) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let worker = Worker {
             port: database.services.pg_port,
             name: database.name.clone(),
             topic: topic.to_owned(),
             partitions,
+            lookup,
             kafka: database.services.kafka.clone(),
             stop: Arc::clone(&stop),
         };
@@ -57,6 +86,7 @@ struct Worker {
     topic: String,
     partitions: i32,
     kafka: String,
+    lookup: LeaderLookup,
     stop: Arc<AtomicBool>,
 }
 
@@ -73,14 +103,16 @@ impl Worker {
                 let is_new = samples
                     .last()
                     .is_none_or(|last| last.confirmed != confirmed);
-                if is_new {
+                let is_lookup = self.lookup.is_wanted();
+                if is_new || is_lookup {
                     let end_offsets =
                         tokio::task::block_in_place(|| self.fetch_end_offsets(&consumer));
-                    // The consumer would keep asking a suspended leader, which answers with its old
-                    // offsets once it resumes. A new consumer looks the leaders up.
+                    // The consumer would keep asking a silent leader.
                     if end_offsets.contains(&None) {
                         let old = std::mem::replace(&mut consumer, self.create_consumer());
                         tokio::task::spawn_blocking(move || drop(old));
+                    } else if is_lookup {
+                        self.lookup.finish();
                     }
                     samples.push(Sample {
                         confirmed,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 
 use super::ChaosRun;
+use super::sampler::LeaderLookup;
 use super::schedule::Fault;
 use crate::support::chaos::brokers::Brokers;
 use crate::support::chaos::connections::{Endpoint, disrupt_connections};
@@ -32,6 +33,7 @@ pub struct Testbed {
     pub supervisor: Supervisor,
     pub second_replica: Option<Supervisor>,
     pub topic: String,
+    pub leader_lookup: LeaderLookup,
     slot: String,
     role: String,
     database_proxy: Proxy,
@@ -96,6 +98,7 @@ impl Testbed {
             supervisor: supervise(setup),
             second_replica: run.is_exactly_once.then(|| supervise(new_setup())),
             topic,
+            leader_lookup: LeaderLookup::default(),
             slot: name,
             role,
             database_proxy,
@@ -232,9 +235,16 @@ impl FaultTarget for Testbed {
             }
             Fault::BrokerRestart { kill } => self.brokers.restart_leader(&self.topic, kill).await,
             Fault::BrokerSuspend(duration) => {
-                self.brokers.suspend_leader(&self.topic, duration).await
+                let lookup = self.leader_lookup.run();
+                self.brokers
+                    .suspend_leader(&self.topic, duration, lookup)
+                    .await
             }
-            Fault::Coordinator(fault) => self.brokers.disrupt_coordinator(fault).await,
+            Fault::Coordinator(fault) => {
+                self.brokers
+                    .disrupt_coordinator(fault, self.leader_lookup.run())
+                    .await
+            }
             Fault::LimitLowered => self.lower_size_limit().await,
             Fault::LoginRevoked(duration) => self.revoke_login(duration).await,
             Fault::PublicationAltered(duration) => self.alter_publication(duration).await,

@@ -265,9 +265,11 @@ impl FaultTarget for Testbed {
             }
             Fault::KafkaConnections(mode) => self.brokers.disrupt_connections(mode).await,
             Fault::BrokerSuspend(duration) => {
-                self.brokers.suspend_leader(&self.topic, duration).await
+                self.brokers
+                    .suspend_leader(&self.topic, duration, async {})
+                    .await
             }
-            Fault::Coordinator(fault) => self.brokers.disrupt_coordinator(fault).await,
+            Fault::Coordinator(fault) => self.brokers.disrupt_coordinator(fault, async {}).await,
             Fault::LimitLowered(duration) => self.lower_size_limit(duration).await,
             Fault::ServerRestart(mode) => {
                 block_in_place(|| {
