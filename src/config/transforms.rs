@@ -11,9 +11,10 @@ use std::sync::Arc;
 use aliases::read_aliases;
 use classes::{
     ACTIVATE_TRACING, DECODE_MESSAGE, EVENT_ROUTER, KnownOptions, ListedTransform, SCRIPTED_FILTER,
-    SCRIPTED_ROUTER, UNWRAP,
+    SCRIPTED_ROUTER,
 };
 use conditions::{predicates, read_condition, read_flag, read_topic_regex};
+pub(super) use reshape::unwrap;
 
 use super::options::names::MODE;
 use super::options::{OptionRow, Section};
@@ -55,16 +56,8 @@ impl Transforms {
     pub(super) fn read(reader: &mut ConfigReader<'_>) -> Self {
         let mut known_options = Vec::new();
         let predicates = predicates(reader, &mut known_options);
-        let mut aliases = read_aliases(reader, "transforms");
-
-        let mut expects_router = expects_router(reader, &aliases);
-        if !expects_router && let Some(router) = defined_router(reader) {
-            refuse_unlisted_router(reader, router, &aliases);
-            expects_router = true;
-            // Problems of the other transforms would only distract from this one.
-            let others = aliases.drain(..);
-            known_options.extend(others.map(|alias| (format!("transforms.{alias}."), None)));
-        }
+        let aliases = read_aliases(reader, "transforms");
+        let expects_router = expects_router(reader, &aliases);
 
         let mut transforms = Self {
             router_alias: None,
@@ -238,8 +231,7 @@ impl Transforms {
 
     /// Returns whether this is the router's option, in a valid file that builds its events without one.
     pub(super) fn is_unused_router_option(&self, option: &OptionRow) -> bool {
-        let has_no_router =
-            self.is_complete && self.router_alias.is_none() && !self.sends_changes();
+        let has_no_router = self.is_complete && self.router_alias.is_none();
         has_no_router && option.section == Section::Router
     }
 
@@ -273,28 +265,6 @@ fn expects_router(reader: &ConfigReader<'_>, aliases: &[String]) -> bool {
     let is_list_read =
         !reader.is_hidden("transforms") && !reader.text("transforms").is_some_and(is_quoted);
     !is_list_read || is_router_optional(reader) || aliases.iter().any(may_be_router)
-}
-
-/// Returns the alias of an event router that the file defines, whether or not it is listed.
-fn defined_router<'r>(reader: &ConfigReader<'r>) -> Option<&'r str> {
-    reader.raw().iter().find_map(|(key, entry)| {
-        let alias = key.strip_prefix("transforms.")?.strip_suffix(".type")?;
-        (reshape::canonical_class(entry.text().trim()) == EVENT_ROUTER).then_some(alias)
-    })
-}
-
-fn refuse_unlisted_router(reader: &mut ConfigReader<'_>, router: &str, aliases: &[String]) {
-    let mut list = vec![router];
-    let is_kept = |alias: &&str| *alias != router && class_of(reader, alias) != Some(UNWRAP);
-    list.extend(aliases.iter().map(String::as_str).filter(is_kept));
-    let lines = format!("transforms={}", list.join(","));
-
-    let message = "no outbox event router is configured, and outboxd sends neither Debezium's change events nor flat rows for a file that defines one";
-    let remedy = format!(
-        "adding the router changes the topic, key and value for existing consumers, so keep this connector on \
-         Debezium or, if they can change, set {lines}"
-    );
-    reader.problem("transforms", message, remedy);
 }
 
 /// Returns whether the file configures records with outboxd's own options, so that the event router

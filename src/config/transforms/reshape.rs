@@ -2,9 +2,10 @@
 
 mod fields;
 mod options;
+mod partitions;
 mod paths;
 mod topics;
-mod unwrap;
+pub(in crate::config) mod unwrap;
 
 use options::TransformOptions;
 
@@ -14,11 +15,13 @@ use crate::router::reshape::RecordSide;
 
 /// The classes that Kafka Connect also accepts without their package. The name of a class that
 /// ends in `$Key` or `$Value` would be ambiguous.
-const ALIASED_CLASSES: [&str; 13] = [
+const ALIASED_CLASSES: [&str; 15] = [
     "io.debezium.connector.postgresql.transforms.DecodeLogicalDecodingMessageContent",
     "io.debezium.transforms.ByLogicalTableRouter",
     "io.debezium.transforms.ExtractNewRecordState",
+    "io.debezium.transforms.ToLogicalTopicRouter",
     "io.debezium.transforms.outbox.EventRouter",
+    "io.debezium.transforms.partitions.PartitionRouting",
     "io.debezium.transforms.tracing.ActivateTracingSpan",
     "org.apache.kafka.connect.transforms.DropHeaders",
     "org.apache.kafka.connect.transforms.Filter",
@@ -32,6 +35,7 @@ const ALIASED_CLASSES: [&str; 13] = [
 
 const KAFKA: &str = "org.apache.kafka.connect.transforms";
 const DEBEZIUM: &str = "io.debezium.transforms";
+const DEBEZIUM_PARTITIONS: &str = "io.debezium.transforms.partitions";
 const CONFLUENT: &str = "io.confluent.connect.transforms";
 const AIVEN: &str = "io.aiven.kafka.connect.transforms";
 
@@ -61,6 +65,12 @@ pub(super) fn read(
         (DEBEZIUM, "ExtractNewRecordState", None) => (unwrap::read(options), unwrap::OPTIONS),
         (DEBEZIUM, "ByLogicalTableRouter", None) => {
             (topics::read_logical_table(options), topics::LOGICAL_TABLE)
+        }
+        (DEBEZIUM, "ToLogicalTopicRouter", None) => {
+            (topics::read_logical_topic(options), topics::LOGICAL_TOPIC)
+        }
+        (DEBEZIUM_PARTITIONS, "PartitionRouting", None) => {
+            (partitions::read(options), partitions::OPTIONS)
         }
         (KAFKA, "ValueToKey", None) => (fields::read_value_to_key(options), fields::VALUE_TO_KEY),
         (KAFKA, "ExtractField", Some(side)) => {

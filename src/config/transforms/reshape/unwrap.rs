@@ -2,6 +2,7 @@
 
 use super::options::{REPLACE_NULLS, TransformOptions};
 use crate::config::debezium_version;
+use crate::config::reader::ConfigReader;
 use crate::model::DebeziumVersion;
 use crate::router::reshape::{
     AddedField, DeleteHandling, NullFields, ReshapeKind, Unwrap, UnwrapOptions,
@@ -30,7 +31,8 @@ const DROP_FIELDS: &str = "drop.fields.header.name";
 
 const MODE_ADDED: DebeziumVersion = DebeziumVersion::new(2, 5);
 const REPLACE_NULLS_ADDED: DebeziumVersion = DebeziumVersion::new(3, 0);
-const LEGACY_REMOVED: DebeziumVersion = DebeziumVersion::new(3, 2);
+/// The last version that has [`LEGACY_MODE`] and [`DROP_TOMBSTONES`].
+pub(in crate::config) const LAST_LEGACY: DebeziumVersion = DebeziumVersion::new(3, 1);
 
 /// What each mode does with deletes, and whether it keeps tombstones.
 const MODES: [(&str, (DeleteHandling, bool)); 5] = [
@@ -76,13 +78,33 @@ pub(super) fn read(options: &mut TransformOptions<'_, '_>) -> Option<ReshapeKind
     })))
 }
 
+/// Returns the result of [`read_mode`] for any version, and reports nothing.
+pub(in crate::config) fn delete_handling(
+    reader: &ConfigReader<'_>,
+    alias: &str,
+    version: DebeziumVersion,
+) -> Option<(DeleteHandling, bool)> {
+    let (mode, _) =
+        reader.trial(|reader| read_mode(&mut TransformOptions::new(reader, alias), version));
+    mode
+}
+
+/// Returns an option that is set, and that no version after [`LAST_LEGACY`] has.
+pub(in crate::config) fn find_legacy_option(
+    reader: &ConfigReader<'_>,
+    alias: &str,
+) -> Option<&'static str> {
+    let mut names = [LEGACY_MODE, DROP_TOMBSTONES].into_iter();
+    names.find(|name| reader.is_set(&format!("transforms.{alias}.{name}")))
+}
+
 /// Returns what becomes of deletes, and whether tombstones are kept.
 fn read_mode(
     options: &mut TransformOptions<'_, '_>,
     version: DebeziumVersion,
 ) -> Option<(DeleteHandling, bool)> {
     let has_mode = version >= MODE_ADDED && options.text(MODE).is_some();
-    if has_mode || version >= LEGACY_REMOVED {
+    if has_mode || version > LAST_LEGACY {
         if !has_mode {
             warn_if_set(options, LEGACY_MODE, version);
             warn_if_set(options, DROP_TOMBSTONES, version);
