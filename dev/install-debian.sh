@@ -82,6 +82,7 @@ list_missing_packages() {
     schemas) need_pip && need go golang-go ;;
     go) need go golang-go ;;
     snippets) need_maven && need javac default-jdk-headless && need node nodejs && need npm && need_pip ;;
+    libraries) need_maven && need javac default-jdk-headless && need_pip ;;
     man) need groff groff-base && need col bsdextrautils ;;
     page) need tsc node-typescript && need node nodejs ;;
     shell) need shellcheck ;;

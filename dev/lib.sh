@@ -37,6 +37,10 @@ PSYCOPG_VERSION=2.9.13
 SPRING_PACKAGES=(org.springframework.boot:spring-boot-starter-{jdbc,jackson}:4.2.0 org.postgresql:postgresql:42.7.15)
 NODE_PG_VERSION=8.23.1
 DJANGO_PACKAGES=(django==5.2.20 'psycopg[binary]==3.3.9' pytest==9.2.0 pytest-django==4.14.0 "confluent-kafka==$CONFLUENT_KAFKA_VERSION")
+# The outbox libraries of dev/check-libraries. Watermill's modules are listed in tests/libraries.
+EVENTUATE_PACKAGES=(org.springframework.boot:spring-boot-starter-jdbc:3.4.5 org.slf4j:slf4j-api:2.0.17 org.postgresql:postgresql:42.7.15
+  io.eventuate.tram.core:eventuate-tram-spring-{jdbc-kafka,flyway}:0.36.0.RELEASE)
+DJANGO_OUTBOX_PACKAGES=("${DJANGO_PACKAGES[@]}" django-outbox-pattern==3.2.1 stomp.py==8.2.0)
 # dev/install has the checksums of these six.
 NEXTEST_VERSION=0.9.132
 RABBITMQ_VERSION=4.2.5
@@ -79,6 +83,8 @@ CONNECT_CLIENT="$CACHE/kafka-connect-py-$KAFKA_CONNECT_PY_VERSION"
 SNIPPETS_SPRING="$CACHE/snippets-spring-$(cksum <<<"${SPRING_PACKAGES[*]}" | cut -d ' ' -f 1)"
 SNIPPETS_NODE="$CACHE/snippets-node-$NODE_PG_VERSION"
 SNIPPETS_PYTHON="$CACHE/snippets-python-$(cksum <<<"${DJANGO_PACKAGES[*]}" | cut -d ' ' -f 1)"
+LIBRARIES_EVENTUATE="$CACHE/libraries-eventuate-$(cksum <<<"${EVENTUATE_PACKAGES[*]}" | cut -d ' ' -f 1)"
+LIBRARIES_PYTHON="$CACHE/libraries-python-$(cksum <<<"${DJANGO_OUTBOX_PACKAGES[*]}" | cut -d ' ' -f 1)"
 NEXTEST="$CACHE/nextest-$NEXTEST_VERSION"
 MUTANTS="$CACHE/mutants-$MUTANTS_VERSION"
 DENY="$CACHE/deny-$DENY_VERSION"
