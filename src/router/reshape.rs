@@ -12,6 +12,7 @@ mod header_from;
 mod hoist_field;
 mod insert_field;
 mod logical_table;
+mod partition_routing;
 mod replace_field;
 mod unwrap;
 mod value_to_key;
@@ -28,6 +29,7 @@ pub(crate) use header_from::HeaderFrom;
 pub(crate) use hoist_field::HoistField;
 pub(crate) use insert_field::{InsertField, InsertedField, InsertedValue};
 pub(crate) use logical_table::{LogicalTableOptions, LogicalTableRouter};
+pub(crate) use partition_routing::{HashFunction, PartitionRouting};
 pub(crate) use replace_field::{FieldSelection, ReplaceField};
 pub(crate) use unwrap::{AddedField, DeleteHandling, Unwrap, UnwrapOptions};
 pub(crate) use value_to_key::ValueToKey;
@@ -50,6 +52,7 @@ pub(crate) enum ReshapeKind {
     InsertField(InsertField),
     LogicalTable(LogicalTableRouter),
     ExtractTopic(ExtractTopic),
+    PartitionRouting(PartitionRouting),
 }
 
 impl Reshape {
@@ -72,6 +75,7 @@ impl Reshape {
             ReshapeKind::InsertField(transform) => transform.apply(record)?,
             ReshapeKind::LogicalTable(transform) => transform.apply(record)?,
             ReshapeKind::ExtractTopic(transform) => transform.apply(record)?,
+            ReshapeKind::PartitionRouting(transform) => transform.apply(record)?,
         }
         Ok(true)
     }
@@ -95,6 +99,7 @@ impl Reshape {
             ReshapeKind::HeaderFrom(transform) => transform.predict(outline),
             ReshapeKind::InsertField(_) => {}
             ReshapeKind::ExtractTopic(transform) => transform.predict(outline),
+            ReshapeKind::PartitionRouting(transform) => transform.predict(outline),
         }
         outline.needs_content = true;
         Ok(true)

@@ -292,12 +292,53 @@ fn logical_table_router_extends_the_key_and_renames_schemas() {
     }
 }
 
+#[test]
+fn logical_topic_router_has_its_own_key_field_in_every_version() {
+    assert_outcomes(
+        "ToLogicalTopicRouter topic.replacement=all-$1 topic.regex=(db).*",
+        &[
+            "t => tombstone to all-db key {id=7,__dbz__sourceIdentifier=db.public.outbox}",
+            "c @3.5 key.enforce.uniqueness=false | ExtractNewRecordState => {ROW} to all-db",
+        ],
+    );
+}
+
+#[test]
+fn partition_routing_hashes_the_fields_that_a_change_has() {
+    let routing = |fields| {
+        format!("PartitionRouting partition.topic.num=5 partition.payload.fields={fields}")
+    };
+    for (operation, fields, expected) in [
+        ("c", "after.id", Some(2)),
+        ("d", "change.id,change.id,change.missing", Some(4)),
+        ("c", "before,missing.id", None),
+        ("t", "change.id", None),
+        ("h", "ts_ms", None),
+    ] {
+        let result = apply(&mut chain(&routing(fields)), operation);
+        assert_eq!(result.unwrap().unwrap().partition, expected, "{fields}");
+    }
+
+    for (operation, fields) in [("d", "after.id"), ("c", "source")] {
+        let result = apply(&mut chain(&routing(fields)), operation);
+        assert!(
+            matches!(result, Err(TransformError::Rejected(_))),
+            "{fields}"
+        );
+    }
+
+    let unknown_function = routing("after.id partition.hash.function=murmur3");
+    let warnings = file(&unknown_function).warnings().join("\n");
+    assert!(warnings.contains("java is used"), "{warnings}");
+}
+
 /// Cleanup relies on the prediction, so it is compared with the records of many chains.
 #[test]
 fn deletes_predicted_as_dropped_give_no_record_or_error() {
     let transforms = [
         UNWRAP,
         "ExtractNewRecordState mode=drop",
+        "PartitionRouting partition.topic.num=5 partition.payload.fields=after.id",
         "ExtractNewRecordState mode=rewrite-with-tombstone",
         "kafka:ExtractField$Value field=after",
         "kafka:ExtractField$Value field=before",
@@ -368,6 +409,14 @@ fn invalid_or_unsupported_option_is_refused_by_name() {
             "field",
         ),
         ("ValueToKey fields=a,a", "fields"),
+        (
+            "PartitionRouting partition.topic.num=2",
+            "partition.payload.fields",
+        ),
+        (
+            "PartitionRouting partition.topic.num=0 partition.payload.fields=op",
+            "partition.topic.num",
+        ),
         ("kafka:ReplaceField$Key renames=a", "renames"),
         ("kafka:HoistField$Key", "field"),
         ("aiven:ExtractTopic$Value field.name=a.b", "field.name"),

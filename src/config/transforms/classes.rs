@@ -113,8 +113,8 @@ impl ListedTransform<'_> {
         let remedy = format!(
             "removing it can change topics or records, so keep this connector on Debezium or, if the consumers can \
              change, remove {} from transforms; the supported transforms are \
-             {EVENT_ROUTER}, ExtractNewRecordState, \
-             ByLogicalTableRouter, DecodeLogicalDecodingMessageContent, one ActivateTracingSpan, InsertHeader, \
+             {EVENT_ROUTER}, ExtractNewRecordState, ByLogicalTableRouter, ToLogicalTopicRouter, \
+             PartitionRouting, DecodeLogicalDecodingMessageContent, one ActivateTracingSpan, InsertHeader, \
              DropHeaders, HeaderFrom, RegexRouter, Filter, SetSchemaMetadata, ExtractField, HoistField, InsertField, \
              ReplaceField, ValueToKey and ExtractTopic; any other transform requires a predicate that excludes \
              outbox events",

@@ -1,4 +1,4 @@
-//! Debezium's `ByLogicalTableRouter`, which renames the topic and the schemas that are named after it.
+//! Debezium's `ToLogicalTopicRouter`, formerly `ByLogicalTableRouter`, which renames a topic and its schemas.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Parses `ByLogicalTableRouter` and `ExtractTopic`.
+//! Parses `ByLogicalTableRouter`, `ToLogicalTopicRouter` and `ExtractTopic`.
 
 use super::options::TransformOptions;
 use super::paths::parse_json_path;
@@ -21,11 +21,20 @@ pub(super) const LOGICAL_TABLE: &[&str] = &[
     "schema.name.adjustment.mode",
     "logical.table.cache.size",
 ];
+pub(super) const LOGICAL_TOPIC: &[&str] = &[
+    "topic.regex",
+    "topic.replacement",
+    "key.enforce.uniqueness",
+    "key.field.name",
+    "key.field.regex",
+    "key.field.replacement",
+    "schema.name.adjustment.mode",
+    "logical.destination.cache.size",
+];
 pub(super) const CONFLUENT: &[&str] = &["field", "field.format", SKIP_MISSING];
 pub(super) const AIVEN: &[&str] = &["field.name", SKIP_MISSING];
 
 const SKIP_MISSING: &str = "skip.missing.or.null";
-const DEFAULT_KEY_FIELD: &str = "__dbz__physicalTableIdentifier";
 const ADJUSTMENTS: [(&str, FieldNames); 3] = [
     ("none", FieldNames::AsTheyAre),
     ("avro", FieldNames::Avro),
@@ -34,6 +43,23 @@ const ADJUSTMENTS: [(&str, FieldNames); 3] = [
 
 pub(super) fn read_logical_table(options: &mut TransformOptions<'_, '_>) -> Option<ReshapeKind> {
     let version = debezium_version::read(options.reader);
+    read_logical_router(options, version, "__dbz__physicalTableIdentifier")
+}
+
+/// Reads the successor of `ByLogicalTableRouter`, which no version before 3.7 has.
+pub(super) fn read_logical_topic(options: &mut TransformOptions<'_, '_>) -> Option<ReshapeKind> {
+    read_logical_router(
+        options,
+        DebeziumVersion::new(3, 7),
+        "__dbz__sourceIdentifier",
+    )
+}
+
+fn read_logical_router(
+    options: &mut TransformOptions<'_, '_>,
+    version: DebeziumVersion,
+    default_key_field: &str,
+) -> Option<ReshapeKind> {
     let adjustment = if version < DebeziumVersion::new(2, 0) {
         FieldNames::Avro
     } else {
@@ -48,7 +74,7 @@ pub(super) fn read_logical_table(options: &mut TransformOptions<'_, '_>) -> Opti
     let adjustment = options.choice("schema.name.adjustment.mode", adjustment, &ADJUSTMENTS);
     let topic = read_route(options, "topic.regex", "topic.replacement");
     let has_key_field = options.flag("key.enforce.uniqueness", true);
-    let key_field = options.text("key.field.name").unwrap_or(DEFAULT_KEY_FIELD);
+    let key_field = options.text("key.field.name").unwrap_or(default_key_field);
     let key_value = match options.text("key.field.regex") {
         Some(_) => Some(read_route(
             options,

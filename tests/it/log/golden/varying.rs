@@ -101,7 +101,7 @@ pub fn mask_recording(recording: &mut Value) {
         }
     }
 
-    let name = recording["name"].as_str().unwrap().replace('-', "_");
+    let name = recording["name"].as_str().unwrap().replace(['-', '.'], "_");
     mask(&mut parts, &format!("g_{name}"));
     for (place, part) in places.into_iter().zip(parts) {
         *recording.pointer_mut(&place).unwrap() = STANDARD.encode(part.into_bytes()).into();
