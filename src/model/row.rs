@@ -90,6 +90,16 @@ impl<'a> Row<'a> {
         self.values.get(index).copied()
     }
 
+    /// Takes the values that the server did not send from the row before the update, if that has them.
+    pub(crate) fn with_values_from(mut self, old_row: &Self) -> Self {
+        for (value, old) in self.values.iter_mut().zip(&old_row.values) {
+            if let (Value::Unchanged, Value::Text(_)) = (*value, old) {
+                *value = *old;
+            }
+        }
+        self
+    }
+
     /// Substitutes `placeholder` for the values that the server did not send.
     #[must_use]
     pub fn with_placeholder(mut self, placeholder: &'a [u8]) -> Self {

@@ -15,6 +15,10 @@ pub struct SourceOrigin<'c> {
 impl SourceOrigin<'_> {
     /// Returns whether a row can refer to content that is stored outside its table.
     pub(crate) fn has_large_objects(&self) -> bool {
+        self.is_postgres()
+    }
+
+    pub(crate) fn is_postgres(&self) -> bool {
         self.connector == "postgresql"
     }
 }

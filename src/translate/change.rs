@@ -17,6 +17,7 @@ use crate::convert::{self, Data, Schema};
 use crate::model::{ChangeOptions, Operations, Relation, SourceTopics, TableFacts};
 use crate::router::{ConnectRecord, ENVELOPE_SUFFIX, Part, RecordHeader};
 use format::EnvelopeFormat;
+pub(super) use key::ChangeKey;
 pub(crate) use key::excluded_key_column;
 use row_struct::{RowStruct, RowVersion, is_listed};
 
@@ -27,7 +28,7 @@ const NEW_KEY_HEADER: &str = "__debezium.newkey";
 pub(super) struct ChangeTable {
     topic: Arc<str>,
     /// `None` if the table has no key.
-    key: Option<(Arc<Schema>, RowStruct)>,
+    key: Option<ChangeKey>,
     row: RowStruct,
     envelope: EnvelopeFormat,
     primary_key: Vec<usize>,
@@ -57,11 +58,10 @@ impl ChangeTable {
             relation,
             facts,
             modes: &converters.modes,
+            version: options.version,
         };
 
-        let key_columns = key::record_key(relation, facts, options)?;
-        let key = RowStruct::new(columns, &key_columns, options, &converters.key)?;
-        let key = (!key_columns.is_empty()).then(|| (Arc::new(key.schema(name(".Key"))), key));
+        let key = ChangeKey::new(columns, &topic, options, &converters.key)?;
 
         let mut listed = Vec::new();
         for (index, column) in relation.columns.iter().enumerate() {
@@ -94,7 +94,7 @@ impl ChangeTable {
     }
 
     pub(super) fn key_schema(&self) -> Option<&Arc<Schema>> {
-        self.key.as_ref().map(|(schema, _)| schema)
+        self.key.as_ref().map(|key| &key.schema)
     }
 
     pub(super) fn value_schema(&self) -> &Arc<Schema> {
@@ -108,7 +108,7 @@ impl ChangeTable {
 
     /// Returns the indexes of the columns in a record's key.
     pub(super) fn key_columns(&self) -> &[usize] {
-        self.key.as_ref().map_or(&[], |(_, key)| key.indexes())
+        self.key.as_ref().map_or(&[], |key| key.fields.indexes())
     }
 
     /// Returns the indexes of the columns in `before` and `after`.
@@ -181,14 +181,14 @@ impl ChangeTable {
         change: &EventRow<'_>,
         version: RowVersion,
     ) -> Result<Part, TranslationFailure> {
-        Ok(match &self.key {
-            Some((schema, key)) => Part::new(Arc::clone(schema), key.read(change, version)?),
-            None => Part::NULL,
-        })
+        match &self.key {
+            Some(key) => key.read(change, version),
+            None => Ok(Part::NULL),
+        }
     }
 
     fn changes_key(&self, change: &EventRow<'_>) -> bool {
         let key = self.key.as_ref();
-        key.is_some_and(|(_, key)| key.differs(change) == Some(true))
+        key.is_some_and(|key| key.is_changed_by(change))
     }
 }

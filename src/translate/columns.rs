@@ -5,7 +5,7 @@
 
 use super::problem::TableProblem;
 use crate::convert::{Column, Converter, DefaultExpression, Modes};
-use crate::model::{self, ColumnType, Relation, TableFacts};
+use crate::model::{self, ColumnType, DebeziumVersion, Relation, TableFacts};
 use crate::router::{MessageOptions, Plan};
 
 /// The columns of a table at one point in the stream.
@@ -14,6 +14,7 @@ pub(super) struct TableColumns<'t> {
     pub(super) relation: &'t Relation,
     pub(super) facts: &'t TableFacts,
     pub(super) modes: &'t Modes,
+    pub(super) version: DebeziumVersion,
 }
 
 impl<'t> TableColumns<'t> {
@@ -50,10 +51,12 @@ impl<'t> TableColumns<'t> {
             why,
         })?;
         let is_domain = user_type.is_some_and(|user_type| user_type.is_domain);
-        Ok(match self.default(&described.name) {
+        let mut column = match self.default(&described.name) {
             Some(default) if !is_domain => column.with_default(&column_type, default),
             _ => column,
-        })
+        };
+        column.adapt_to(self.version);
+        Ok(column)
     }
 
     /// Like [`Self::column`], but also fails if the converter's output depends on a detail of a

@@ -13,7 +13,7 @@ use crate::convert::{ConvertError, Schema};
 use crate::model::Header;
 use crate::router::{Part, RecordHeader};
 
-/// The header added to an event whose primary key changed (`ChangeRecordEmitter`).
+/// The header added to an event whose key changed (`ChangeRecordEmitter`).
 pub(crate) const OLD_KEY_HEADER: &str = "__debezium.oldkey";
 
 /// The headers of a finished record. The usual number of them needs no allocation.
@@ -67,20 +67,21 @@ impl HeaderAssembler {
         arena: &'a [u8],
     ) -> HeaderList<'a> {
         // An effect refers to these headers by index, so their order is fixed.
-        let context = if record.lacks_context {
-            self.context.as_slice()
-        } else {
-            &[]
+        let context = match record.context_index {
+            Some(_) => self.context.as_slice(),
+            None => &[],
         };
         let context = context.iter().map(|RecordHeader { name, value }| Header {
             name,
             value: value.converted_bytes(),
         });
-        let own = record.headers.iter().map(|(name, piece)| Header {
+        let mut own = record.headers.iter().map(|(name, piece)| Header {
             name,
             value: piece.bytes(arena),
         });
-        let mut headers: HeaderList<'a> = context.chain(own).collect();
+        let leading = own.by_ref().take(record.context_index.unwrap_or(0));
+        let mut headers: HeaderList<'a> = leading.collect();
+        headers.extend(context.chain(own));
         if !selected.is_empty() {
             headers.extend(selected.headers(arena));
         }

@@ -97,6 +97,7 @@ impl EventTranslator {
             relation,
             facts,
             modes: &self.settings.converters.modes,
+            version: self.settings.changes.version,
         };
         let column_type = columns.column_type(index).ok()?;
         LargeObjectColumn::new(&relation.table, &column_name(relation, index), &column_type)

@@ -8,18 +8,16 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use super::avro::AvroSerializers;
-use super::change::ChangeTable;
+use super::change::{ChangeKey, ChangeTable};
 use super::columns::TableColumns;
 use super::computed::ComputedColumns;
-use super::envelope::{Envelope, EnvelopeField, read};
+use super::envelope::{Envelope, EnvelopeField};
 use super::large_objects::LargeObjectColumn;
 use super::numeric::{NumericColumn, partition, timestamp, validate_partition};
 use super::problem::{EventProblem, TableError, TableProblem, TranslateError};
 use super::routed_rows::RoutedRows;
 use super::shortcut::Shortcut;
-use crate::convert::{
-    self, Column, Converter, Data, Encoder, Expansion, ExpansionLimit, Field, Kind, Schema,
-};
+use crate::convert::{self, Column, Converter, Encoder, Expansion, ExpansionLimit, Kind};
 use crate::model::{
     ChangeOptions, KeySource, Relation, Row, SourceTopics, TableFacts, TableName, TypeVariant,
     Value,
@@ -34,8 +32,8 @@ use parts::PayloadColumn;
 pub(crate) struct OutboxTable {
     pub(super) table: RoutedTable,
     pub(super) path: RowPath,
-    /// The table's description, if it was registered without its defaults.
-    pub(super) without_defaults: Option<Relation>,
+    /// The table's description, if it was registered without the catalog's metadata.
+    pub(super) without_facts: Option<Relation>,
     /// The payload column, until a payload shows whether it may refer to large objects.
     pub(super) watched_payload: Option<LargeObjectColumn>,
 }
@@ -62,15 +60,10 @@ pub(crate) struct RoutedTable {
     pub(super) is_traced: bool,
     /// Whether a column that the record uses has one text in the log and another in a query's result.
     pub(super) has_two_texts: bool,
-    old_key: OldKey,
+    /// The key that the table's changes have before the router replaces it.
+    pub(super) change_key: ChangeKey,
     partition: Option<NumericColumn>,
     timestamp: Option<NumericColumn>,
-}
-
-/// The primary key schema and columns, used for the old-key header.
-struct OldKey {
-    schema: Schema,
-    columns: Vec<(usize, Column)>,
 }
 
 /// A builder of [`OutboxTable`] values.
@@ -138,14 +131,9 @@ impl OutboxTableBuilder<'_> {
 
         // Schemas and their fields are named after the table and its columns.
         let adjustments = message.adjustments;
-        let source = self.source_topics.topic(self.topic_prefix, &relation.table);
-        let source = adjustments.adjust_schema(&source);
-        let field_name = |index| {
-            adjustments
-                .columns
-                .adjust(&column_name(relation, index))
-                .into()
-        };
+        let topic = self.source_topics.topic(self.topic_prefix, &relation.table);
+        let source = adjustments.adjust_schema(&topic);
+        let payload_name = column_name(relation, plan.payload_column());
 
         let envelope = self.envelope(relation, facts, &plan, &source)?;
         columns.check_types(&plan, message)?;
@@ -155,7 +143,7 @@ impl OutboxTableBuilder<'_> {
                 Some(_) => Column::json(),
                 None => columns.column_for(&converters.value, plan.payload_column())?,
             },
-            name: field_name(plan.payload_column()),
+            name: adjustments.columns.adjust(&payload_name).into(),
             envelope,
         };
         let path = self.path((relation, facts), &plan, payload, &source)?;
@@ -175,7 +163,7 @@ impl OutboxTableBuilder<'_> {
             selected_headers: selected_headers.zip(message.headers.clone()),
             has_two_texts: has_two_texts(relation, facts, &plan),
             is_traced: self.chain.is_traced(self.source_topic(&relation.table)),
-            old_key: OldKey::new(primary_key(&columns), field_name, &source),
+            change_key: ChangeKey::for_router(columns, &topic, self.changes, &converters.header),
             partition: plan
                 .partition_column()
                 .map(|index| partition(relation, index, columns.column(index)?))
@@ -189,7 +177,7 @@ impl OutboxTableBuilder<'_> {
         Ok(OutboxTable {
             table,
             path,
-            without_defaults: None,
+            without_facts: None,
             watched_payload: None,
         })
     }
@@ -310,6 +298,7 @@ impl OutboxTableBuilder<'_> {
             relation,
             facts,
             modes: &self.converters.modes,
+            version: self.changes.version,
         }
     }
 
@@ -324,19 +313,6 @@ impl OutboxTableBuilder<'_> {
         let column = self.columns(relation, facts).column_for(converter, index)?;
         bind(converter, &column, relation, index)
     }
-}
-
-/// Returns the primary key's columns with their indexes. A column of an unsupported type is left out
-/// instead of disqualifying the table, because the old key is rarely needed.
-fn primary_key(columns: &TableColumns<'_>) -> Vec<(usize, Column)> {
-    let described = columns.relation.columns.iter().enumerate();
-    described
-        .filter(|(_, column)| {
-            let facts = columns.facts.column(&column.name);
-            facts.map_or(column.is_key, |facts| facts.in_primary_key)
-        })
-        .filter_map(|(index, _)| Some((index, columns.column(index).ok()?)))
-        .collect()
 }
 
 fn has_two_texts(relation: &Relation, facts: &TableFacts, plan: &Plan) -> bool {
@@ -406,30 +382,6 @@ impl RoutedTable {
             Some(millis) if millis < 0 => Err(EventProblem::Timestamp { millis }),
             millis => Ok(millis),
         }
-    }
-
-    /// Returns the schema and value of the old-key header for a row's previous version.
-    pub(crate) fn old_key(&self, before: &Row<'_>) -> Result<(&Schema, Data), EventProblem> {
-        let columns = self.old_key.columns.iter();
-        let values = columns.map(|(index, column)| read(before, *index, column));
-        let values = values.collect::<Result<_, _>>()?;
-        Ok((&self.old_key.schema, Data::Struct(values)))
-    }
-}
-
-impl OldKey {
-    fn new(
-        columns: Vec<(usize, Column)>,
-        field_name: impl Fn(usize) -> Arc<str>,
-        source: &str,
-    ) -> Self {
-        let fields = columns.iter().map(|(index, column)| Field {
-            name: field_name(*index),
-            schema: column.schema().clone(),
-        });
-        let mut schema = Schema::required(Kind::Struct(fields.collect()));
-        schema.name = Some(format!("{source}.Key").into());
-        Self { schema, columns }
     }
 }
 

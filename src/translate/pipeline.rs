@@ -152,7 +152,7 @@ impl Pipeline {
             key,
             value,
             headers,
-            lacks_context: false,
+            context_index: None,
         })
     }
 }

@@ -30,6 +30,7 @@ impl EventTranslator {
             relation,
             facts,
             modes: &self.settings.converters.modes,
+            version: self.settings.changes.version,
         };
         let options = self.router.settings();
         let schema = |index| Some(columns.column(index).ok()?.schema().clone());

@@ -48,8 +48,8 @@ pub(crate) struct EncodedRecord<'a> {
     pub(crate) key: Piece<'a>,
     pub(crate) value: Piece<'a>,
     pub(crate) headers: Headers<'a>,
-    /// Whether the context headers have yet to be put before these headers.
-    pub(super) lacks_context: bool,
+    /// The place among these headers at which the context headers have yet to be inserted.
+    pub(super) context_index: Option<usize>,
     /// The topic before the topic map, unless the record has taken the shortcut.
     pub(super) unmapped_topic: Option<&'a str>,
 }

@@ -69,12 +69,10 @@ impl RoutedRows {
             ChangeRecords::Empty(record) => ConnectRecord::clone(record),
         };
         record.headers = encoder.context_headers.to_vec();
-        if let Some(old_row) = &change.old_row {
-            let (schema, data) = table.old_key(old_row)?;
-            let old_key = Part::new(schema.clone(), data);
-            record
-                .headers
-                .push(RecordHeader::new(OLD_KEY_HEADER, old_key));
+        if change.old_row.is_some() {
+            let (schema, data) = table.change_key.read_old(change)?;
+            let old_key = RecordHeader::new(OLD_KEY_HEADER, Part::new(Arc::clone(schema), data));
+            record.headers.insert(0, old_key);
         }
 
         let transformed = self.pipeline.transform_event(record, |record| {

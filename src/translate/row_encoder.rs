@@ -59,9 +59,7 @@ impl RowEncoder<'_> {
     ) -> Result<Option<EncodedRecord<'a>>, TranslationFailure> {
         check_defects(&table.plan, row)?;
         match path {
-            RowPath::Shortcut(path) => {
-                path.encode(self, table, row, event.old_row.as_deref(), document)
-            }
+            RowPath::Shortcut(path) => path.encode(self, table, row, event, document),
             RowPath::Chain(path) => path.encode(self, table, (event, position), row, document),
         }
     }

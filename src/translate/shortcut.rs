@@ -5,6 +5,7 @@
 
 mod effects;
 
+use super::event_row::EventRow;
 use super::headers::OLD_KEY_HEADER;
 use super::outbox_table::RoutedTable;
 use super::payload::{Payload, PayloadInput, write};
@@ -36,7 +37,7 @@ impl Shortcut {
         encoder: &mut RowEncoder<'_>,
         table: &'a RoutedTable,
         row: &Row<'r>,
-        old_row: Option<&Row<'_>>,
+        change: &EventRow<'_>,
         document: &'a mut Vec<u8>,
     ) -> Result<Option<EncodedRecord<'a>>, TranslationFailure> {
         let Routed {
@@ -65,8 +66,9 @@ impl Shortcut {
         };
 
         let mut headers = Headers::new();
-        if let Some(old_row) = old_row {
-            let (schema, data) = table.old_key(old_row)?;
+        let has_old_key = change.old_row.is_some();
+        if has_old_key {
+            let (schema, data) = table.change_key.read_old(change)?;
             let old_key = write(encoder.header_converter, (schema, &data), arena)?;
             headers.push((OLD_KEY_HEADER, old_key));
         }
@@ -84,7 +86,7 @@ impl Shortcut {
             let event = RoutedEvent {
                 topic,
                 is_null,
-                has_old_key: old_row.is_some(),
+                has_old_key,
             };
             let selected = &encoder.state.selected_headers;
             let effect = effects.get(event, selected, encoder.header_converter)?;
@@ -103,7 +105,7 @@ impl Shortcut {
             key,
             value,
             headers,
-            lacks_context: true,
+            context_index: Some(usize::from(has_old_key)),
         }))
     }
 }

@@ -10,7 +10,7 @@ use super::omission::{DiscardLog, ForeignTable};
 use super::outbox_table::{OutboxTable, OutboxTableBuilder, table_error};
 use super::problem::{TableProblem, TranslateError};
 use super::unrouted::UnroutedTable;
-use super::{Event, EventTranslator};
+use super::{Event, EventRow, EventTranslator};
 use crate::model::{
     Relation, RelationId, TableFacts, TableKind, TableName, TypeName, TypeNames, TypeOid,
 };
@@ -39,8 +39,8 @@ pub(super) struct StreamTables {
     pub(super) described: foldhash::HashMap<RelationId, StreamTable>,
     /// The tables that are or were outboxes.
     known_outboxes: HashSet<RelationId>,
-    /// The outboxes in which an event has had a NULL, so that their defaults are needed.
-    with_nulls: HashSet<RelationId>,
+    /// The outboxes in which an event has needed the catalog, for a default or for the key.
+    with_facts: HashSet<RelationId>,
     type_names: TypeNames,
     pub(super) discard_log: DiscardLog,
 }
@@ -96,7 +96,7 @@ impl EventTranslator {
             .iter()
             .any(|converter| converter.needs_column_metadata())
             || columns.any(|column| column.type_oid.is_user_defined())
-            || self.tables.with_nulls.contains(&relation.id)
+            || self.tables.with_facts.contains(&relation.id)
             || self.is_unrouted(relation)
             || self
                 .settings
@@ -113,14 +113,25 @@ impl EventTranslator {
             return None;
         };
         let table = self.tables.outbox(event.relation)?;
-        let relation = table.without_defaults.as_ref()?;
-        if !table.has_null(&event.row) {
+        if table.without_facts.is_none() || !table.has_null(&event.row) {
             return None;
         }
+        self.request_facts(event.relation)
+    }
 
-        let relation = relation.clone();
-        self.tables.with_nulls.insert(relation.id);
+    /// Returns the description of an outbox that was registered without its catalog metadata, and
+    /// makes the next registration need it.
+    pub(crate) fn request_facts(&mut self, id: RelationId) -> Option<Relation> {
+        let relation = self.tables.outbox(id)?.without_facts.clone()?;
+        self.tables.with_facts.insert(id);
         Some(relation)
+    }
+
+    /// Returns whether this is an update that leaves the key of a routed outbox's row as it was.
+    /// Only the catalog tells that key from the replica identity; see [`Self::request_facts`].
+    pub(crate) fn keeps_key(&self, update: &EventRow<'_>) -> bool {
+        let table = self.tables.outbox(update.relation);
+        table.is_some_and(|table| !table.change_key.is_changed_by(update))
     }
 
     /// Registers the name that the stream reports for a user-defined type.
@@ -199,8 +210,8 @@ impl EventTranslator {
             TableKind::Outbox | TableKind::Unreadable => {
                 let mut outbox = self.table_builder().build(relation, facts)?;
                 outbox.watched_payload = self.column_to_watch(relation, facts);
-                if facts.is_empty() && !self.tables.with_nulls.contains(&relation.id) {
-                    outbox.without_defaults = Some(relation.clone());
+                if facts.is_empty() && !self.tables.with_facts.contains(&relation.id) {
+                    outbox.without_facts = Some(relation.clone());
                 }
 
                 self.tables.known_outboxes.insert(relation.id);

@@ -17,3 +17,4 @@ mod polling;
 mod position;
 mod quota;
 mod start;
+mod updates;

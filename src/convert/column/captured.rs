@@ -9,6 +9,8 @@ use super::{Column, HstoreMode, Modes, TypeProblem, UnsupportedType, ValueParser
 use crate::convert::{Data, Kind, json};
 use crate::model::{ChangeOptions, ColumnType, DebeziumVersion, TypeOid};
 
+const ENUM: &str = "io.debezium.data.Enum";
+
 /// The way in which Debezium treats a type (`PostgresValueConverter.schemaBuilder`).
 enum Treatment<'t> {
     Converted,
@@ -79,20 +81,12 @@ impl Column {
 
     /// Gives the column the schema and format that it has in this version's change events.
     pub(crate) fn adapt_to(&mut self, version: DebeziumVersion) {
-        const ENUM: &str = "io.debezium.data.Enum";
         if version.major < 2 && self.schema.is_named(ENUM) {
             self.schema.default = None;
         }
 
         match &mut self.parser {
-            ValueParser::Array(element) => {
-                element.adapt_to(version);
-                let schema = &mut element.schema;
-                if schema.is_named(ENUM) || schema.is_named("io.debezium.data.Tsvector") {
-                    schema.optional = false;
-                    self.schema.kind = Kind::Array(schema.clone().into());
-                }
-            }
+            ValueParser::Array(element) => element.adapt_to(version),
             // These versions write no trailing zeros, whatever the column's precision.
             ValueParser::Time(TemporalFormat::ZonedTimestamp(digits))
                 if version < DebeziumVersion::new(2, 1) =>
@@ -106,6 +100,17 @@ impl Column {
                 }
             }
             _ => {}
+        }
+    }
+
+    /// Makes an array's elements required if their type is one for which Debezium allows no NULL.
+    pub(crate) fn require_elements(&mut self) {
+        if let ValueParser::Array(element) = &mut self.parser {
+            let schema = &mut element.schema;
+            if schema.is_named(ENUM) || schema.is_named("io.debezium.data.Tsvector") {
+                schema.optional = false;
+                self.schema.kind = Kind::Array(schema.clone().into());
+            }
         }
     }
 

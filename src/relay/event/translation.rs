@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::config::{ContextHeaders, PostgresSettings, Settings};
 use crate::convert::ExpansionLimit;
+use crate::model::{ChangeOptions, DebeziumVersion, KeyColumns};
 use crate::relay::error::Failure;
 use crate::source::SourceOrigin;
 use crate::source::poll::interface::PollSource;
@@ -56,6 +57,20 @@ pub(crate) fn rules<'c>(
     build_rules(config, config.source.origin(), context_headers)
 }
 
+/// Returns the options for change events that apply to this source. The types of earlier versions
+/// are known only for PostgreSQL, and MySQL's old rows have no columns but the primary key's.
+fn change_options(config: &Settings, origin: &SourceOrigin<'_>) -> Arc<ChangeOptions> {
+    if origin.is_postgres() {
+        return Arc::clone(&config.changes);
+    }
+
+    Arc::new(ChangeOptions {
+        version: DebeziumVersion::default(),
+        key_columns: KeyColumns::default(),
+        ..ChangeOptions::clone(&config.changes)
+    })
+}
+
 fn build_rules<'c>(
     config: &Settings,
     origin: SourceOrigin<'_>,
@@ -67,7 +82,7 @@ fn build_rules<'c>(
         avro: config.avro.clone(),
         expansion: config.expansion,
         expansion_limit: ExpansionLimit::for_records(config.sink.configured_size_limit()),
-        changes: Arc::clone(&config.changes),
+        changes: change_options(config, &origin),
         chain: Arc::clone(&config.transforms),
         topic_prefix: config.topic_prefix.clone(),
         selection: origin.tables.clone(),

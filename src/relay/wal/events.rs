@@ -1,7 +1,7 @@
 //! Extracts events from pgoutput messages.
 
 use super::cursor::StreamCursor;
-use crate::model::Row;
+use crate::model::{Relation, RelationId, Row};
 use crate::relay::error::Failure;
 use crate::source::postgres::pgoutput::{Message, OldRow};
 use crate::translate::{ChangePart, Event, EventMessage, EventRow, EventTranslator};
@@ -65,24 +65,50 @@ pub(super) fn select_part(
     translator.has_record(change)
 }
 
+/// Returns the description of a table that must be registered again, with its catalog metadata,
+/// before [`event_from_message`] can compare this message's keys.
+pub(super) fn request_key(
+    translator: &mut EventTranslator,
+    message: &Message<'_>,
+) -> Option<Relation> {
+    translator.request_facts(relation_with_old_key(message)?)
+}
+
+/// Returns the table of an update for which the server has sent the old replica identity.
+fn relation_with_old_key(message: &Message<'_>) -> Option<RelationId> {
+    match message {
+        Message::Update {
+            relation,
+            old: Some(old),
+            ..
+        } if matches!(**old, OldRow::Key(_)) => Some(*relation),
+        _ => None,
+    }
+}
+
 /// Converts any other message to a candidate event for the router. To the router, deletes and
 /// truncates are housekeeping.
 pub(super) fn event_from_message<'m>(
     message: Message<'m>,
     cursor: &StreamCursor,
+    translator: &EventTranslator,
 ) -> Option<Event<'m>> {
     let mut change = match message {
         Message::Insert { relation, row } => EventRow::inserted(relation, row),
         // An update that changes the key is a new event, as if the old row had been deleted.
         Message::Update { relation, old, new } => {
+            // Under `REPLICA IDENTITY FULL` it is none, because `is_counted` gives it no number.
             let OldRow::Key(before) = *old? else {
                 return None;
             };
-            EventRow::updated(
-                relation,
-                Some(before),
-                new.with_placeholder(UNAVAILABLE_VALUE),
-            )
+
+            let new = new.with_values_from(&before);
+            let new = new.with_placeholder(UNAVAILABLE_VALUE);
+            let update = EventRow::updated(relation, Some(before), new);
+            if translator.keeps_key(&update) {
+                return None;
+            }
+            update
         }
         Message::Logical(message) => {
             return Some(Event::Message(EventMessage {
@@ -97,7 +123,8 @@ pub(super) fn event_from_message<'m>(
 }
 
 /// Returns whether such a message takes a number among the events of its transaction, from which
-/// their positions are derived. Events that are not sent count too.
+/// their positions are derived. Events that are not sent count too, and so does an update that turns
+/// out to keep the key. The rule must not change, because positions and message IDs outlive a release.
 pub(crate) fn is_counted(
     translator: &EventTranslator,
     message: &Message<'_>,
@@ -105,11 +132,6 @@ pub(crate) fn is_counted(
     Ok(match message {
         Message::Logical(message) => translator.accepts_prefix(message.prefix)?,
         Message::Insert { relation, .. } => translator.should_count_rows(*relation),
-        Message::Update {
-            relation,
-            old: Some(old),
-            ..
-        } => matches!(**old, OldRow::Key(_)) && translator.should_count_rows(*relation),
-        _ => false,
+        _ => relation_with_old_key(message).is_some_and(|id| translator.should_count_rows(id)),
     })
 }

@@ -253,10 +253,15 @@ impl WalLoop<'_> {
             return self.handle_unrouted_change(message, lsn).await;
         }
 
+        if let Some(relation) = events::request_key(&mut self.translator, &message) {
+            Box::pin(self.handle_relation(&relation)).await?;
+        }
+
         let parts = events::parts(&message);
         let is_counted = events::is_counted(&self.translator, &message)?;
         if let Some(proof) = transactions::proof_of_delivery(&message, lsn, self.delivery)? {
-            let event = events::event_from_message(message, &self.transactions.cursor);
+            let cursor = &self.transactions.cursor;
+            let event = events::event_from_message(message, cursor, &self.translator);
             self.transactions
                 .skip_delivered_row(event.as_ref(), proof, &self.translator)?;
         } else if let Some(event) = self.extract_event(message)? {
@@ -320,7 +325,8 @@ impl WalLoop<'_> {
             _ => None,
         };
 
-        let event = events::event_from_message(message, &self.transactions.cursor);
+        let event =
+            events::event_from_message(message, &self.transactions.cursor, &self.translator);
         if event.is_none()
             && let Some(relation) = updated_relation
             && let Some(outbox) = self.translator.outbox_name(relation)?

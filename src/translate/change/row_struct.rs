@@ -9,6 +9,7 @@ use crate::translate::event_row::{EventRow, Operation};
 use crate::translate::problem::{TableProblem, TranslationFailure};
 
 /// The columns of a key, or of an envelope's rows.
+#[derive(Default)]
 pub(super) struct RowStruct {
     fields: Vec<RowField>,
     /// The index of each field's column.
@@ -39,40 +40,51 @@ impl RowStruct {
         options: &ChangeOptions,
         converter: &Converter,
     ) -> Result<Self, TableProblem> {
-        let mut fields: Vec<RowField> = Vec::new();
-        let mut indexes = Vec::new();
+        let mut row = Self::default();
         for &index in selected {
-            let column_name = &columns.described(index)?.name;
-            let problem = |why| TableProblem::Type {
-                column: column_name.clone(),
-                why,
-            };
-            let column_type = columns.column_type(index)?;
-            if !Column::is_captured(&column_type, options).map_err(problem)? {
-                continue;
-            }
-
-            let name: Arc<str> = options.adjustments.columns.adjust(column_name).into();
-            if fields.iter().any(|field| field.name == name) {
-                return Err(problem(UnsupportedType::duplicate_field(&name)));
-            }
-
-            // A key keeps an excluded column, but Debezium does not look it up in the catalog.
-            let mut column = columns.column_for(converter, index)?;
-            column.adapt_to(options.version);
-            if !is_listed(&columns.relation.table, column_name, options)? {
-                column.remove_constraints();
-            }
-
-            indexes.push(index);
-            fields.push(RowField {
-                name,
-                missing: column.missing_value(&column_type),
-                unavailable: column.unavailable_value(&column_type, &options.placeholder),
-                column,
-            });
+            row.push(columns, index, options, converter)?;
         }
-        Ok(Self { fields, indexes })
+        Ok(row)
+    }
+
+    /// Appends a column's field. Returns `false` instead if Debezium does not know its type.
+    pub(super) fn push(
+        &mut self,
+        columns: TableColumns<'_>,
+        index: usize,
+        options: &ChangeOptions,
+        converter: &Converter,
+    ) -> Result<bool, TableProblem> {
+        let column_name = &columns.described(index)?.name;
+        let problem = |why| TableProblem::Type {
+            column: column_name.clone(),
+            why,
+        };
+        let column_type = columns.column_type(index)?;
+        if !Column::is_captured(&column_type, options).map_err(problem)? {
+            return Ok(false);
+        }
+
+        let name: Arc<str> = options.adjustments.columns.adjust(column_name).into();
+        if self.fields.iter().any(|field| field.name == name) {
+            return Err(problem(UnsupportedType::duplicate_field(&name)));
+        }
+
+        // A key keeps an excluded column, but Debezium does not look it up in the catalog.
+        let mut column = columns.column_for(converter, index)?;
+        column.require_elements();
+        if !is_listed(&columns.relation.table, column_name, options)? {
+            column.remove_constraints();
+        }
+
+        self.indexes.push(index);
+        self.fields.push(RowField {
+            name,
+            missing: column.missing_value(&column_type),
+            unavailable: column.unavailable_value(&column_type, &options.placeholder),
+            column,
+        });
+        Ok(true)
     }
 
     pub(super) fn indexes(&self) -> &[usize] {

@@ -46,7 +46,7 @@ pub(in crate::translate) struct Effect {
 }
 
 enum HeaderValue {
-    /// An index into the event's headers: the context, the old key, the router's and the selected ones.
+    /// An index into the event's headers: the old key, the context, the router's and the selected ones.
     Input(usize),
     Inserted(Option<Vec<u8>>),
 }
@@ -84,7 +84,7 @@ impl Effects {
     ) -> Result<Effect, TranslationFailure> {
         // Each input header carries its index in place of a value.
         let old_key = event.has_old_key.then(|| Arc::from(OLD_KEY_HEADER));
-        let names = self.context_headers.iter().chain(&old_key);
+        let names = old_key.iter().chain(&self.context_headers);
         let names = names.chain(&self.router_headers).chain(&selected);
         let mut inputs = names.zip(0..).map(|(name, index)| {
             let data = Data::Integer(index);

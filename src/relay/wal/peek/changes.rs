@@ -80,8 +80,13 @@ impl<'s> StreamDecoder<'s> {
         let mut pending = Vec::new();
         let parts = events::parts(&message);
         if !events::is_unrouted(&self.translator, &message) {
+            if let Some(relation) = events::request_key(&mut self.translator, &message) {
+                self.handle_relation(&relation, catalog).await?;
+            }
+
             let is_counted = events::is_counted(&self.translator, &message)?;
-            if let Some(event) = events::event_from_message(message, &self.cursor) {
+            if let Some(event) = events::event_from_message(message, &self.cursor, &self.translator)
+            {
                 pending.extend(self.preview(&event, 1, catalog).await?);
             }
             if is_counted {

@@ -9,6 +9,7 @@ mod compare;
 #[allow(dead_code, reason = "shared with the integration tests")]
 mod record;
 mod samples;
+mod updates;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

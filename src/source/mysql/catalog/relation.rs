@@ -52,6 +52,9 @@ impl TableDefinition {
                 published: true,
             });
         }
+
+        let key = self.primary_key().into_iter();
+        facts.primary_key = key.map(|column| column.name.clone()).collect();
         OutboxFacts {
             table: CapturedTable {
                 id,
