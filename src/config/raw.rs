@@ -9,6 +9,7 @@ mod merge;
 pub(super) mod old_names;
 pub(super) mod overrides;
 mod references;
+mod resource_credentials;
 mod spelling;
 pub(super) mod worker_settings;
 

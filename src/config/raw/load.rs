@@ -2,7 +2,10 @@
 
 use std::path::Path;
 
-use super::{RawConfig, admission, credentials, effect, old_names, overrides, references};
+use super::{
+    RawConfig, admission, credentials, effect, old_names, overrides, references,
+    resource_credentials,
+};
 use crate::config::dialect::KeyConvention;
 use crate::config::entry::Entries;
 use crate::config::environment::Environment;
@@ -56,11 +59,12 @@ pub(in crate::config) fn load_raw(
 
 fn layer(
     connector: &Path,
-    input: ConnectorInput,
+    mut input: ConnectorInput,
     overrides: Entries,
     environment: &Environment,
     report: &mut ConfigReport,
 ) -> RawConfig {
+    resource_credentials::apply(&mut input, &overrides, environment, report);
     let mut raw = RawConfig::merge(connector, input, overrides, environment, report);
     references::expand(&mut raw, environment, report);
     old_names::apply_debezium_aliases(&mut raw, report);

@@ -1,5 +1,7 @@
 //! Reads Strimzi's `KafkaConnector` (connector) and `KafkaConnect` (worker) resources.
 
+mod security;
+
 use std::collections::HashMap;
 
 use crate::config::dialect::Notation;
@@ -101,10 +103,17 @@ pub(super) fn read_worker(resource: &YamlNode) -> Document {
             properties.push(RawProperty::text(key, default, spec.line));
         }
     }
+    for (field, key) in [
+        ("configStorageTopic", "config.storage.topic"),
+        ("statusStorageTopic", "status.storage.topic"),
+    ] {
+        let node = spec.get(field);
+        properties.extend(node.map(|node| node.to_property(key, YamlSchema::Kubernetes)));
+    }
     if let Some(kind) = spec.at(&["tracing", "type"]).and_then(YamlNode::text) {
         properties.push(fact("tracing", kind, spec.line));
     }
-    let (security_properties, warnings) = security_settings(spec);
+    let (security_properties, warning) = security::read(spec);
     properties.extend(security_properties);
     let name = resource.at(&["metadata", "name"]).and_then(YamlNode::text);
     document.workers.push(WorkerCandidate {
@@ -112,83 +121,8 @@ pub(super) fn read_worker(resource: &YamlNode) -> Document {
         name: name.unwrap_or_default().to_owned(),
         line: resource.line,
         settings: worker::by_key(properties),
-        warnings,
+        warnings: Vec::from_iter(warning),
         ..WorkerCandidate::default()
     });
     document
-}
-
-/// Returns the worker's broker security settings, except for those stored in Secrets.
-fn security_settings(spec: &YamlNode) -> (Vec<RawProperty>, Vec<Diagnostic>) {
-    let (tls, auth) = (spec.get("tls"), spec.get("authentication"));
-    let kind = auth.and_then(|auth| auth.get("type")?.text());
-    let is_sasl = kind.is_some_and(|kind| kind != "tls");
-    let protocol = match (tls, is_sasl) {
-        (None, false) => return (Vec::new(), Vec::new()),
-        (None, true) => "SASL_PLAINTEXT",
-        (Some(_), false) => "SSL",
-        (Some(_), true) => "SASL_SSL",
-    };
-    let line = tls.or(auth).map_or(spec.line, |node| node.line);
-    let mut properties = vec![RawProperty::text("security.protocol", protocol, line)];
-    let mut warnings = Vec::new();
-    let certificates = tls.and_then(|tls| tls.get("trustedCertificates"));
-    if let Some(first) = certificates.and_then(|list| list.items().first()) {
-        let message = format!(
-            "the brokers' CA certificates are stored in {}",
-            describe_secret(first)
-        );
-        let fix = "save them to a file and set producer.override.ssl.truststore.location, \
-                      with producer.override.ssl.truststore.type=PEM";
-        warnings.push(Diagnostic::new(first.line, message, fix));
-    }
-    let Some((auth, kind)) = auth.zip(kind) else {
-        return (properties, warnings);
-    };
-    let user = auth
-        .get("username")
-        .and_then(YamlNode::text)
-        .unwrap_or("USER");
-    let module = match kind {
-        "plain" => Some(("PLAIN", "plain.PlainLoginModule")),
-        "scram-sha-256" => Some(("SCRAM-SHA-256", "scram.ScramLoginModule")),
-        "scram-sha-512" => Some(("SCRAM-SHA-512", "scram.ScramLoginModule")),
-        _ => None,
-    };
-    let secrets = ["passwordSecret", "certificateAndKey", "clientSecret"];
-    let location = secrets.iter().find_map(|key| auth.get(key));
-    let location = location.map_or_else(|| "the cluster".to_owned(), describe_secret);
-    let (message, fix) = match (module, kind) {
-        (Some((mechanism, module)), _) => {
-            properties.push(RawProperty::text("sasl.mechanism", mechanism, auth.line));
-            let message = format!("the password for {user} is stored in {location}");
-            let fix = format!(
-                "set it in producer.override.sasl.jaas.config: \
-                 org.apache.kafka.common.security.{module} required username=\"{user}\" \
-                 password=\"…\";"
-            );
-            (message, fix)
-        }
-        (None, "tls") => {
-            let message = format!("the client certificate and key are stored in {location}");
-            let fix = "save them to a file and set producer.override.ssl.keystore.location, \
-                          with producer.override.ssl.keystore.type=PEM";
-            (message, fix.to_owned())
-        }
-        (None, kind) => {
-            let message =
-                format!("the authentication type {kind} cannot be imported from this resource");
-            let fix = "set producer.override.sasl.* in the connector configuration";
-            (message, fix.to_owned())
-        }
-    };
-    warnings.push(Diagnostic::new(auth.line, message, fix));
-    (properties, warnings)
-}
-
-fn describe_secret(reference: &YamlNode) -> String {
-    match reference.get("secretName").and_then(YamlNode::text) {
-        Some(name) => format!("the Secret {name}, which outboxd cannot read"),
-        None => "a Secret, which outboxd cannot read".to_owned(),
-    }
 }

@@ -2,7 +2,7 @@
 
 use super::ConfigReader;
 use super::jaas::JaasConfig;
-use super::oauth::{TRUST_STORE, TRUST_STORE_PASSWORD};
+use super::oauth::{TRUST_STORE, TRUST_STORE_PASSWORD, TRUSTED_CERTIFICATES};
 use super::settings::{ClientSettingMap, configured_key};
 
 /// A list of librdkafka properties.
@@ -94,10 +94,9 @@ pub(super) fn jaas(
         .ok()?;
 
     // A registration may neither name the worker's files here, nor decide whom the worker trusts.
-    if reader.raw().is_submitted(setting.key)
-        && properties.iter().any(|(name, _)| name == TRUST_STORE)
-    {
-        properties.retain(|(name, _)| name != TRUST_STORE);
+    let is_trust = |name: &str| [TRUST_STORE, TRUSTED_CERTIFICATES].contains(&name);
+    if reader.raw().is_submitted(setting.key) && properties.iter().any(|(name, _)| is_trust(name)) {
+        properties.retain(|(name, _)| !is_trust(name));
         let message = "a registered connector's trust store for the token endpoint is not used";
         let fix = "remove it, and add the endpoint's CA to the worker's SSL_CERT_FILE";
         reader.warning(setting.key, message, fix);
@@ -120,6 +119,7 @@ pub(super) fn translate(login: &JaasConfig) -> Result<Properties, (String, &'sta
             // Strimzi's option names.
             ("oauth.ssl.truststore.location", TRUST_STORE),
             ("oauth.ssl.truststore.password", TRUST_STORE_PASSWORD),
+            ("oauth.ssl.truststore.certificates", TRUSTED_CERTIFICATES),
             ("oauth.client.id", "sasl.oauthbearer.client.id"),
             ("oauth.client.secret", "sasl.oauthbearer.client.secret"),
             ("oauth.scope", "sasl.oauthbearer.scope"),

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::super::ConfigReader;
 use super::settings::configured_key;
-use crate::config::resolve::stores::{self, StorePurpose};
+use crate::config::resolve::stores::{self, StorePurpose, pem};
 use crate::token::{ClientCredentials, Provider};
 
 const PREFIX: &str = "sasl.oauthbearer.";
@@ -21,6 +21,7 @@ const ENCODED: &str = "sasl.oauthbearer.header.urlencode";
 /// The properties that carry a login module's trust store. They are not options.
 pub(super) const TRUST_STORE: &str = "sasl.oauthbearer.truststore.location";
 pub(super) const TRUST_STORE_PASSWORD: &str = "sasl.oauthbearer.truststore.password";
+pub(super) const TRUSTED_CERTIFICATES: &str = "sasl.oauthbearer.truststore.certificates";
 /// Kafka's token retriever classes that outboxd implements natively.
 const RETRIEVERS: [&str; 3] = [
     "DefaultJwtRetriever",
@@ -43,10 +44,13 @@ pub(super) fn endpoint_authorities(
         let entry = properties.iter().find(|(name, _)| name == key);
         entry.map(|(_, value)| value.as_str())
     };
-    let path = Path::new(value(TRUST_STORE)?);
     let password = value(TRUST_STORE_PASSWORD).unwrap_or_default();
+    let store = match value(TRUST_STORE) {
+        Some(path) => stores::read(Path::new(path), password, StorePurpose::Trust),
+        None => pem::parse(value(TRUSTED_CERTIFICATES)?),
+    };
 
-    match stores::read(path, password, StorePurpose::Trust) {
+    match store {
         Ok(store) => Some(store.certificates),
         Err(error) => {
             let message = format!("the token endpoint's trust store is not used: {error}");
