@@ -5,7 +5,7 @@ use crate::cli::events::records::escape_line;
 use crate::cli::terminal::{Screen, Tone};
 use crate::cli::{Exit, print_line};
 use crate::config::Connector;
-use crate::driver::{Difference, Reason, TableHistory, WorkerHistory, WorkerVerdict};
+use crate::driver::{Difference, Reason, RowKind, TableHistory, WorkerHistory, WorkerVerdict};
 use crate::model::{Partitioner, list_names, quantity};
 use crate::router::MessageOptions;
 
@@ -117,6 +117,9 @@ fn add_differences(table: &TableHistory, verdict: &mut WorkerVerdict) {
              the same."
         ));
     }
+    verdict
+        .doubts
+        .extend(describe_unconfirmed_headers(table).map(Reason::from));
     if !table.further_topics.is_empty() {
         verdict.doubt(format!(
             "Events of {name} are also in {}. If the worker sends them there, no line does the same, because \
@@ -124,6 +127,27 @@ fn add_differences(table: &TableHistory, verdict: &mut WorkerVerdict) {
             list_names(&table.further_topics)
         ));
     }
+}
+
+/// Returns the doubt about rows that share their topic, key and value with others.
+fn describe_unconfirmed_headers(table: &TableHistory) -> Option<String> {
+    if table.unconfirmed_ids.is_empty() {
+        return None;
+    }
+
+    let ids = list_names(table.unconfirmed_ids.iter().map(|id| escape_line(id)));
+    let headers = table.unconfirmed_headers.iter();
+    let problem = if table.unconfirmed_headers.is_empty() {
+        "Their headers were too many to compare".to_owned()
+    } else {
+        let names = list_names(headers.map(|name| escape_line(name)));
+        format!("Some of them differ from outboxd's message in these headers: {names}")
+    };
+    Some(format!(
+        "Rows {ids} of {} have the same payload as others, so several records may be theirs. {problem}. Compare \
+         the outboxd.message.header options with the worker's code.",
+        table.relation.table
+    ))
 }
 
 fn add_coverage(table: &TableHistory, verdict: &mut WorkerVerdict) {
@@ -188,13 +212,11 @@ fn describe_doubt(table: &TableHistory, history: &WorkerHistory) -> Option<Strin
              other brokers."
         )
     } else if !table.unmatched_kinds.is_empty() {
-        let kinds = list_names(
-            table
-                .unmatched_kinds
-                .iter()
-                .map(|it| escape_line(&it.to_string())),
-        );
+        let kinds = list_kinds(&table.unmatched_kinds);
         format!("No record was found for the rows of {name} with {kinds}.")
+    } else if !table.uncompared_kinds.is_empty() {
+        let kinds = list_kinds(&table.uncompared_kinds);
+        format!("outboxd seems to have sent all sampled rows of {name} with {kinds} itself.")
     } else if !table.unmatched_ids.is_empty() {
         let ids = list_names(table.unmatched_ids.iter().map(|it| escape_line(it)));
         format!("No record was found for these recent rows of {name}: {ids}.")
@@ -202,6 +224,10 @@ fn describe_doubt(table: &TableHistory, history: &WorkerHistory) -> Option<Strin
         return None;
     };
     Some(reason + " Compare outboxd's messages with the worker's code.")
+}
+
+fn list_kinds(kinds: &[RowKind]) -> String {
+    list_names(kinds.iter().map(|kind| escape_line(&kind.to_string())))
 }
 
 /// Returns the verdict in one line. Its reasons refer to the evidence, so they must follow that.

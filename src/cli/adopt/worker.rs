@@ -52,7 +52,7 @@ fn print_table(config: &Connector, table: &TableHistory) {
             "{rows} not compared, because outboxd seems to be the sender."
         ));
     }
-    if found > 0 && table.differences.is_empty() {
+    if found > 0 && table.differences.is_empty() && table.unconfirmed_ids.is_empty() {
         print_line(&"Topic, partition, key, headers and value are equal, byte for byte.");
     }
     for difference in table.differences.iter().take(MAX_SHOWN_DIFFERENCES) {

@@ -7,6 +7,7 @@
 //! - `sample` chooses among the delivered rows, which `relay::sampler` reads.
 //! - `topics` decides which topics to read first, and `search` reads their ends.
 //! - `fingerprint` reduces rows and records to hashes, by which `pairing` matches them.
+//! - `lookalikes` keeps the headers of records that several rows could have caused.
 //! - `comparison` finds the differences within a pair.
 //! - `examination` adds the pending rows as `evidence`, by which `selection`, `mark`, `order` and
 //!   `zones` judge the rest of the mapping. The result is a `verdict`.
@@ -17,6 +18,7 @@ mod destinations;
 mod evidence;
 mod examination;
 mod fingerprint;
+mod lookalikes;
 mod mark;
 mod order;
 mod pairing;
@@ -85,6 +87,13 @@ pub(crate) struct TableHistory {
     pub(crate) may_be_own: bool,
     /// The kinds of sampled row for which no record was found.
     pub(crate) unmatched_kinds: Vec<RowKind>,
+    /// Those kinds, and the ones whose sampled rows outboxd has all sent itself.
+    pub(crate) uncompared_kinds: Vec<RowKind>,
+    /// The ids of the rows that cannot be paired, and whose headers some of their possible records do
+    /// not confirm.
+    pub(crate) unconfirmed_ids: Vec<String>,
+    /// The names of those headers. If there are none, the records were too many to compare.
+    pub(crate) unconfirmed_headers: BTreeSet<String>,
     /// The ids of the rows that have no record, although they are too recent for it to have expired.
     /// Their records may be the very ones that differ.
     pub(crate) unmatched_ids: Vec<String>,
@@ -204,6 +213,9 @@ impl TableHistory {
         let mut history = Self {
             previews: messages.take(PREVIEWS).collect(),
             unmatched_kinds: sample.unmatched_kinds(&pairs.outcomes),
+            uncompared_kinds: sample.uncompared_kinds(&pairs.outcomes),
+            unconfirmed_ids: Vec::new(),
+            unconfirmed_headers: BTreeSet::new(),
             unmatched_ids: sample.unmatched_ids(&pairs.outcomes),
             sampled: sample.rows.len(),
             relation: sample.relation,
@@ -224,6 +236,13 @@ impl TableHistory {
             let delivered = DeliveredRow::new(&row, index < recent_rows, &outcome);
             history.has_older_kinds &= delivered.is_recent || delivered.has_record;
             history.delivered.push(delivered);
+            if let PairingOutcome::Ambiguous(lookalikes) = &outcome {
+                let headers = differences.compare_lookalikes(&row, lookalikes);
+                if lookalikes.is_partial || !headers.is_empty() {
+                    history.unconfirmed_ids.push(row.id.clone());
+                    history.unconfirmed_headers.extend(headers);
+                }
+            }
             let PairingOutcome::Found(record, _) = outcome else {
                 continue;
             };

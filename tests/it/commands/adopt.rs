@@ -104,6 +104,25 @@ async fn printed_lines_remove_the_differences_from_a_worker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn wrong_header_of_rows_with_one_payload_is_not_safe() {
+    let (database, mut setup) = delivered_outbox().await;
+    let share_payload =
+        "UPDATE outbox SET payload = payload - 'n', order_id = 'all' WHERE type = 'Shipped'";
+    database.execute(share_payload).await;
+    topic::create(&database.services.kafka, &database.name, 1).await;
+    let select = "SELECT order_id, payload::text, type FROM outbox ORDER BY created_at";
+    run_worker(&database, &database.name, select).await;
+
+    // This constant is right for every row that can be paired.
+    setup.set("outboxd.message.header.type", "'Paid'");
+    let adopt = setup.run_command("adopt", &[]);
+    adopt.assert_exit(1, &["Cannot tell", "in these headers: type"]);
+
+    setup.set("outboxd.message.header.type", "type");
+    setup.run_command("adopt", &[]).assert_exit(0, &["is safe"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn other_partitioner_shows_although_the_worker_deletes_its_rows() {
     let (database, mut setup) = delivered_outbox().await;
     topic::create(&database.services.kafka, &database.name, 3).await;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::lookalikes::Lookalikes;
 use crate::convert::Role;
 use crate::convert::comparison::fresh::{self, Freshness, FreshnessEvidence};
 use crate::convert::comparison::{Likeness, trace};
@@ -179,7 +180,47 @@ impl<'m> Differences<'m> {
             }
         }
 
-        let headers = record.headers.iter().chain(&message.headers);
+        self.add_headers(message, pair);
+    }
+
+    /// Returns the headers in which a row's message differs from any record that may be its own.
+    ///
+    /// Times and ids that the connector generates are left out. The same option makes them for the
+    /// paired rows, whose records show whether the worker does so too.
+    pub(super) fn compare_lookalikes(
+        &self,
+        row: &SampledRow,
+        lookalikes: &Lookalikes,
+    ) -> Vec<String> {
+        let Some(message) = row.record() else {
+            return Vec::new();
+        };
+
+        let mut differences = Self::new(self.options);
+        let mut record = message.clone();
+        for headers in &lookalikes.headers {
+            record.headers.clone_from(headers);
+            let pair = Pair {
+                row,
+                record: &record,
+                worker: None,
+                own: None,
+            };
+            differences.add_headers(message, pair);
+        }
+
+        let names = differences
+            .found
+            .into_keys()
+            .filter_map(|aspect| match aspect {
+                Aspect::Header(name) | Aspect::MissingHeader(name) => Some(name),
+                _ => None,
+            });
+        names.collect()
+    }
+
+    fn add_headers(&mut self, message: &OwnedRecord, pair: Pair<'_>) {
+        let headers = pair.record.headers.iter().chain(&message.headers);
         for name in headers.map(|(name, _)| name).collect::<BTreeSet<_>>() {
             self.add_header(name, message, pair);
         }

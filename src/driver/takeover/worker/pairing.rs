@@ -6,8 +6,10 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 
 use super::fingerprint::{RecordPrint, RowPrint};
+use super::lookalikes::{LookalikeIndex, Lookalikes, header_size};
 use crate::config::ContextHeaders;
 use crate::convert::comparison::json::hash;
 use crate::relay::{OwnedRecord, decode_id};
@@ -64,7 +66,7 @@ pub(super) struct Wanted {
     pub(super) kind: u64,
     /// The topic of the connector's message.
     pub(super) topic: Option<String>,
-    /// The [`content`] of the connector's message.
+    /// The [`content`](super::lookalikes::content) of the connector's message.
     pub(super) content: Option<u64>,
 }
 
@@ -89,8 +91,8 @@ pub(super) enum PairingOutcome {
     Found(OwnedRecord, i64),
     /// outboxd has sent the row's record.
     Own,
-    /// A record equals the connector's message, but could be that of an identical row.
-    Equal,
+    /// Records have the message's topic, key and value, but could be those of identical rows.
+    Ambiguous(Arc<Lookalikes>),
     NotFound,
 }
 
@@ -110,8 +112,7 @@ pub(super) struct Pairing {
     /// The digests of each row's documents.
     documents: Vec<Vec<u64>>,
     slots: BTreeMap<usize, Slot>,
-    /// Whether a record has the content of each wanted row's message.
-    contents: HashMap<u64, bool>,
+    lookalikes: LookalikeIndex,
     record_bytes: usize,
 }
 
@@ -140,8 +141,9 @@ impl Pairing {
         }
         let digests = print.documents.iter().map(|document| document.digest);
         self.documents.push(digests.collect());
-        let content = wanted.as_ref().and_then(|it| it.content);
-        self.contents.extend(content.map(|it| (it, false)));
+        if let Some(content) = wanted.as_ref().and_then(|wanted| wanted.content) {
+            self.lookalikes.watch(content);
+        }
         let slot = |wanted| Slot {
             wanted,
             best: None,
@@ -155,16 +157,17 @@ impl Pairing {
     /// Credits a record to at most one row, and returns whether there was one. Of equally good
     /// records, the one that was added first is kept.
     pub(super) fn add_record(&mut self, record: OwnedRecord, offset: i64) -> bool {
-        self.contents
-            .entry(content(&record))
-            .and_modify(|it| *it = true);
+        let is_own = record.headers.iter().any(|(name, _)| is_own_header(name));
         let Some((row, grade)) = self.identify(&RecordPrint::new(&record)) else {
+            if !is_own {
+                self.lookalikes.add(record);
+            }
             return false;
         };
         let Some(slot) = self.slots.get_mut(&row) else {
             return true;
         };
-        if record.headers.iter().any(|(name, _)| is_own_header(name)) {
+        if is_own {
             slot.has_own_record |= grade > Grade::Values;
             return true;
         }
@@ -276,12 +279,12 @@ impl Pairing {
             });
         }
         let may_be_own = discard_trial_run(&mut slots);
-        let is_seen = |content: u64| self.contents.get(&content) == Some(&true);
         let outcome = |slot: Slot| match slot.best {
             Some(best) => PairingOutcome::Found(best.record, best.offset),
             None if slot.has_own_record => PairingOutcome::Own,
-            None if slot.wanted.content.is_some_and(is_seen) => PairingOutcome::Equal,
-            None => PairingOutcome::NotFound,
+            None => (slot.wanted.content)
+                .and_then(|content| self.lookalikes.find(content))
+                .map_or(PairingOutcome::NotFound, PairingOutcome::Ambiguous),
         };
         Pairs {
             outcomes: slots.into_iter().map(outcome).collect(),
@@ -355,14 +358,7 @@ fn is_own_header(name: &str) -> bool {
     name.starts_with("__outboxd.") || ContextHeaders::NAMES.contains(&name)
 }
 
-/// Returns a hash of the topic, key and value.
-pub(super) fn content(record: &OwnedRecord) -> u64 {
-    hash((&record.topic, &record.key, &record.value))
-}
-
 pub(super) fn size(record: &OwnedRecord) -> usize {
     let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
-    let headers = record.headers.iter();
-    let headers: usize = headers.map(|(name, it)| name.len() + length(it)).sum();
-    length(&record.key) + length(&record.value) + headers
+    length(&record.key) + length(&record.value) + header_size(record)
 }

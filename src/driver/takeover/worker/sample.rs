@@ -5,7 +5,8 @@ use std::fmt;
 use std::time::Duration;
 
 use super::fingerprint::RowPrint;
-use super::pairing::{Pairing, PairingOutcome, Wanted, content, size};
+use super::lookalikes::content;
+use super::pairing::{Pairing, PairingOutcome, Wanted, size};
 use crate::clock;
 use crate::convert::comparison::json::hash;
 use crate::model::{Column, Relation};
@@ -240,16 +241,28 @@ impl TableSample {
     }
 
     /// Returns the event types and topics of which no recent row has a record of the worker.
+    /// Rows that outboxd has sent do not count.
     pub(super) fn unmatched_kinds(&self, outcomes: &[PairingOutcome]) -> Vec<RowKind> {
+        self.find_kinds_without_record(outcomes, |outcome| !matches!(outcome, PairingOutcome::Own))
+    }
+
+    /// Like [`Self::unmatched_kinds`], but includes the kinds that only outboxd has sent.
+    pub(super) fn uncompared_kinds(&self, outcomes: &[PairingOutcome]) -> Vec<RowKind> {
+        self.find_kinds_without_record(outcomes, |_| true)
+    }
+
+    fn find_kinds_without_record(
+        &self,
+        outcomes: &[PairingOutcome],
+        is_counted: impl Fn(&PairingOutcome) -> bool,
+    ) -> Vec<RowKind> {
         let unmatched = |column: Option<&String>,
                          value_of: &dyn Fn(&SampledRow) -> Option<String>| {
             let mut kinds = BTreeMap::<String, bool>::new();
             for (row, outcome) in self.rows.iter().zip(outcomes).take(self.recent_rows()) {
-                if let Some(value) =
-                    value_of(row).filter(|_| !matches!(outcome, PairingOutcome::Own))
-                {
+                if let Some(value) = value_of(row).filter(|_| is_counted(outcome)) {
                     *kinds.entry(value).or_default() |=
-                        !matches!(outcome, PairingOutcome::NotFound);
+                        !matches!(outcome, PairingOutcome::NotFound | PairingOutcome::Own);
                 }
             }
             let is_kind = kinds.len() <= MAX_KINDS;

@@ -230,6 +230,70 @@ fn identical_rows_are_not_reported_if_a_record_equals_their_message() {
 }
 
 #[test]
+fn headers_of_identical_rows_are_compared_with_all_their_records() {
+    let rows = [
+        r#"3|Paid|a|{"n":2}"#,
+        r#"2|Paid|a|{"n":2}"#,
+        r#"1|Paid|a|{"n":1}"#,
+    ];
+    let trace = "|traceparent=00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    for (headers, expected) in [
+        (["", ""], ""),
+        (["", trace], ""),
+        (["|class=Payment", "|class=Payment"], "class"),
+        (["", "|class=Payment"], "class"),
+        (["|id=x", "|id=y|class=Payment"], "class id"),
+    ] {
+        let mut records = vec![r#"orders|a|{"n":1}"#.to_owned()];
+        records.extend(headers.map(|headers| format!(r#"orders|a|{{"n":2}}{headers}"#)));
+        let history = compare(&rows, &records);
+
+        let names = Vec::from_iter(history.unconfirmed_headers).join(" ");
+        assert_eq!(names, expected, "{headers:?}");
+        let ids: &[&str] = if expected.is_empty() {
+            &[]
+        } else {
+            &["3", "2"]
+        };
+        assert_eq!(history.unconfirmed_ids, ids, "{headers:?}");
+    }
+}
+
+#[test]
+fn identical_rows_with_too_many_headers_are_unconfirmed() {
+    let rows = [r#"2|Paid|a|{"n":2}"#, r#"1|Paid|a|{"n":2}"#];
+    let record = format!(r#"orders|a|{{"n":2}}|large={}"#, "x".repeat(3 << 20));
+    assert_eq!(compare(&rows, &[record]).unconfirmed_ids, ["2", "1"]);
+}
+
+#[test]
+fn record_of_outboxd_or_of_another_row_confirms_no_identical_row() {
+    let rows = [
+        r#"13|Sent|a|{"n":2}"#,
+        r#"12|Paid|a|{"n":2}"#,
+        r#"11|Paid|a|{"n":1}"#,
+    ];
+    for record in [
+        r#"orders|a|{"n":2}|__debezium.context.taskId=0"#,
+        r#"orders|a|{"n":2}|n=12"#,
+    ] {
+        let history = compare(&rows, &[r#"orders|a|{"n":1}"#, record]);
+        let kinds = history.unmatched_kinds.iter().map(ToString::to_string);
+        assert_eq!(Vec::from_iter(kinds), ["type = Sent"], "{record}");
+    }
+}
+
+#[test]
+fn type_that_only_outboxd_has_sent_is_not_compared() {
+    let rows = [r#"2|Sent|a|{"n":2}"#, r#"1|Paid|a|{"n":1}"#];
+    let history = compare(&rows, &[r#"orders|a|{"n":1}"#, r#"orders|a|{"n":2}|id=2"#]);
+
+    let kinds = history.uncompared_kinds.iter().map(ToString::to_string);
+    assert_eq!(Vec::from_iter(kinds), ["type = Sent"]);
+    assert!(history.unmatched_kinds.is_empty());
+}
+
+#[test]
 fn differences_are_classified_and_only_some_block() {
     let rows = [format!(r#"{FIRST}|Paid|a|{{"n": 1}}"#)];
     let name = |name: &str| name.to_owned();
