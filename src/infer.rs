@@ -275,6 +275,14 @@ impl CandidateTable<'_> {
 
     /// Returns a note on the columns that these options do not send, if there are any.
     pub(crate) fn describe_unsent(&self, settings: &[Setting]) -> Option<String> {
+        // Its consumer is known to need no other column.
+        if self
+            .framework
+            .is_some_and(|framework| framework.tested_with.is_some())
+        {
+            return None;
+        }
+
         let state = StateColumns::infer(self);
         let status = state.status.as_ref().map(|status| status.field.index);
         let identity = self.identity().unwrap_or_default();

@@ -254,6 +254,9 @@ impl InitArgs {
                 "table {name} belongs to {owner}, and outboxd cannot deliver it: {reason}. Keep using {owner} for it, or select another table with --table"
             )));
         }
+        if let Some(reason) = self.find_polling_refusal(framework, surveyor) {
+            return Err(usage_error(format_args!("table {name} {reason}")));
+        }
         let (survey, sample_note) = connection::survey(surveyor, relation, url.dialect)
             .await
             .map_err(database_error)?;
@@ -279,16 +282,9 @@ impl InitArgs {
         }
         let mut draft = ConfigDraft::new(url, name, mode);
         draft.0.extend(surveyor.is_pooled().then(lease_setting));
-        let mut notes = Vec::new();
-        if let Some(framework) = framework {
-            let note = format!(
-                "This is the outbox of {}. {}",
-                framework.name,
-                framework.caveat.unwrap_or_default()
-            );
-            draft.0.push(Setting::note(&note));
-            notes.push(note.trim_end().to_owned());
-        }
+        let mut notes = framework.map_or(Vec::new(), Framework::notes);
+        draft.0.extend(notes.iter().map(Setting::note));
+        let cursor = framework.and_then(|framework| framework.cursor);
         match mode {
             Mode::Poll if self.delete_delivered => {
                 draft.0.extend(table.poll_settings(Disposal::Delete));
@@ -297,8 +293,11 @@ impl InitArgs {
                 draft.0.extend(table.poll_settings(Disposal::Mark));
                 notes.push(format!("Delivered rows are kept ({KEEP_OPTION}=forever)."));
             }
+            Mode::Log if cursor.is_some() => {
+                draft.0.extend(snapshot_setting(surveyor, &survey, url.dialect, cursor).await);
+            }
             Mode::Log if table.has_mark() => {
-                draft.0.extend(snapshot_setting(surveyor, &survey, url.dialect).await);
+                draft.0.extend(snapshot_setting(surveyor, &survey, url.dialect, None).await);
                 notes.push("Rows are not marked as delivered, so a worker that polls the table would send them again.".to_owned());
             }
             Mode::Log => notes.push(
@@ -399,6 +398,30 @@ impl InitArgs {
         Ok(notes)
     }
 
+    /// Returns why the framework's table cannot be polled, if the flags or the server call for that.
+    fn find_polling_refusal(
+        &self,
+        framework: Option<&Framework>,
+        surveyor: &dyn Surveyor,
+    ) -> Option<String> {
+        let Framework {
+            name,
+            polling_refusal,
+            ..
+        } = framework?;
+        let reason = (*polling_refusal)?;
+        let is_requested = self.delete_delivered || self.mode == Some(Mode::Poll);
+
+        let fix = match surveyor.log_obstacle() {
+            Some(obstacle) => format!("It must be read from the log, but {obstacle}"),
+            None if is_requested => "Use --mode log instead".to_owned(),
+            None => return None,
+        };
+        Some(format!(
+            "belongs to {name}, and cannot be polled: {reason}. {fix}"
+        ))
+    }
+
     fn select_mode(&self, table: &CandidateTable<'_>, name: &TableName) -> Result<Mode, String> {
         let fix = "use --delete-delivered to poll it and delete each row after delivery, or --mode log to read new rows from the database's log. If a column does record delivery, use neither, and write outboxd.poll.pending and outboxd.poll.on.delivered by hand";
         let worker_columns = table.worker_columns();
@@ -433,16 +456,18 @@ fn offer_envelope(draft: &mut ConfigDraft) -> Option<String> {
 }
 
 /// Returns the option that keeps the history of a table with a mark out of the snapshot. If its
-/// pending rows are not known, or the snapshot has no filter, returns a question instead.
+/// pending rows are not known, or the snapshot has no filter, returns a question instead. `cursor` is
+/// that of the table's [`Framework`].
 async fn snapshot_setting(
     surveyor: &dyn Surveyor,
     survey: &TableSurvey,
     dialect: SqlFlavour,
+    cursor: Option<&str>,
 ) -> Option<Setting> {
-    let settings = CandidateTable::new(survey, dialect).poll_settings(Disposal::Mark);
-    if let (Some(pending), SqlFlavour::Postgres) =
-        (Setting::find(&settings, PENDING_OPTION), dialect)
-    {
+    let table = CandidateTable::new(survey, dialect);
+    let settings = table.poll_settings(Disposal::Mark);
+    let pending = Setting::find(&settings, PENDING_OPTION).filter(|_| table.has_mark());
+    if let (Some(pending), SqlFlavour::Postgres) = (pending, dialect) {
         return Some(Setting::new(MappingOptions::SNAPSHOT_FILTER, pending).explain(
             "The existing rows to send on the first start. The others were delivered or abandoned.",
         ));
@@ -466,10 +491,11 @@ async fn snapshot_setting(
         "snapshot.mode",
         vec!["no_data".to_owned(), "initial".to_owned()],
     );
+    let alternative = "To send exactly the pending rows, run init without --mode log.";
     Some(
         question
             .explain(consequences)
-            .explain("To send exactly the pending rows, run init without --mode log."),
+            .explain(cursor.unwrap_or(alternative)),
     )
 }
 

@@ -15,6 +15,13 @@ use crate::source::table::survey::ColumnKind;
 /// The start of the option for each header.
 pub(crate) const HEADER_PREFIX: &str = "outboxd.message.header.";
 
+/// The options that say where a message goes. Each kind of broker has only some of them.
+const ROUTE_OPTIONS: [&str; 3] = [
+    MessageOptions::TOPIC,
+    MessageOptions::EXCHANGE,
+    MessageOptions::ROUTING_KEY,
+];
+
 // Whole names, the best first.
 const ID_NAMES: WordList = "messageid eventid messageuuid eventuuid msgid uuid guid id";
 const PAYLOAD_NAMES: WordList = "payload content data body eventdata";
@@ -357,8 +364,8 @@ impl<'t> MessageColumns<'t> {
 
     /// Returns what the proposed key means for the order, unless a column names the entity.
     pub(super) fn key_warning(&self, addressing: Addressing) -> Option<String> {
-        let problem = self.key_problem()?;
         let option = MessageOptions::KEY;
+        let problem = self.key_problem().filter(|_| !self.is_prescribed(option))?;
         let effect = match addressing {
             Addressing::Topic => {
                 let name = &self.key().name;
@@ -440,19 +447,13 @@ impl<'t> MessageColumns<'t> {
     pub(super) fn settings(&self, database: &str, addressing: Addressing) -> Vec<Setting> {
         let mut settings = self.route(database, addressing);
         settings.push(self.key_setting(addressing));
-        let envelope = self.table.framework.and_then(|it| it.envelope);
-        match (self.payload.map(|field| &field.name), envelope) {
-            (Some(payload), Some((value, headers))) => settings.extend([
-                Setting::new(MessageOptions::VALUE, format!("{payload}->{value}"))
-                    .explain(format!("{payload} holds both the value and the headers.")),
-                Setting::new(MessageOptions::HEADERS, format!("{payload}->{headers}")),
-            ]),
-            (Some(payload), None) => {
+        match self.payload.map(|field| &field.name) {
+            Some(payload) => {
                 settings.push(Setting::new(MessageOptions::VALUE, payload).explain(
                     r#"The value: a column, or a template such as {"id":{COLUMN},"data":{COLUMN}}."#,
                 ));
             }
-            (None, _) => {
+            None => {
                 let columns = self.possible_payloads().into_iter();
                 let columns = columns.map(|field| field.name.clone()).collect();
                 settings.push(Setting::question(MessageOptions::VALUE, columns).explain(
@@ -480,12 +481,43 @@ impl<'t> MessageColumns<'t> {
             Some(Setting::new(&format!("{HEADER_PREFIX}{name}"), &field.name))
         };
         settings.extend(self.rest().filter_map(header));
-        let headers = self.header_column().filter(|_| envelope.is_none());
+        // A framework that wraps its messages keeps their headers in the same envelope.
+        let has_envelope = self.is_prescribed(MessageOptions::VALUE);
+        let headers = self.header_column().filter(|_| !has_envelope);
         settings.extend(headers.map(|field| {
             Setting::new(MessageOptions::HEADERS, &field.name)
                 .explain("Each member of this JSON object is sent as a header.")
         }));
         settings.extend(trace_settings);
+        self.apply_framework(&mut settings);
         settings
+    }
+
+    /// Returns whether the table's framework determines this option.
+    pub(super) fn is_prescribed(&self, option: &str) -> bool {
+        let framework = self.table.framework;
+        framework.is_some_and(|framework| framework.sets(option))
+    }
+
+    /// Replaces inferred options with the framework's, apart from the route for another kind of broker.
+    fn apply_framework(&self, settings: &mut Vec<Setting>) {
+        let Some(framework) = self.table.framework else {
+            return;
+        };
+        let expand = |template: &str| {
+            let fields = self.table.fields.iter();
+            fields.fold(template.to_owned(), |text, field| {
+                text.replace(&format!("<{}>", field.words.joined()), &field.name)
+            })
+        };
+
+        for (option, value, comment) in framework.messages {
+            let setting = Setting::new(option, expand(value)).explain(expand(comment));
+            match settings.iter_mut().find(|inferred| inferred.key == *option) {
+                Some(inferred) => *inferred = setting,
+                None if ROUTE_OPTIONS.contains(option) => {}
+                None => settings.push(setting),
+            }
+        }
     }
 }

@@ -69,7 +69,8 @@ impl StateColumns<'_> {
             }
         };
         let doubt = self
-            .doubt_about_marks()
+            .doubt_about_cursor()
+            .or_else(|| self.doubt_about_marks())
             .or_else(|| self.doubt_about_failures());
         let Some(PendingDoubt { reason, choices }) = doubt else {
             if !self.has_mark() {
@@ -151,6 +152,20 @@ impl StateColumns<'_> {
                 format!("{count} {operator} {number}"),
                 "a partial index",
             ))
+        })
+    }
+
+    /// Returns a doubt if the framework may deliver rows without marking them, and none is marked.
+    fn doubt_about_cursor(&self) -> Option<PendingDoubt> {
+        let cursor = self.table.framework?.cursor?;
+        let unmarked_sql = self.unmarked_sql()?;
+        let is_mark_unused = self.table.has_rows() && self.delivered_rows().is_empty();
+
+        is_mark_unused.then(|| PendingDoubt {
+            reason: format!(
+                "Should every row of the table be sent? No row is marked as delivered. {cursor} To send only new rows, delete this file and run init with --mode log."
+            ),
+            choices: vec![unmarked_sql],
         })
     }
 

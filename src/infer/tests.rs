@@ -1,6 +1,7 @@
 //! Tests of the inference on tables that are described in one line.
 
 mod claims;
+mod frameworks;
 mod marks;
 mod order;
 mod questions;

@@ -148,6 +148,10 @@ impl CandidateTable<'_> {
         let Some(message) = MessageColumns::infer(self) else {
             return;
         };
+        if message.is_prescribed(MessageOptions::TOPIC) {
+            return;
+        }
+
         let topics = existing.iter().map(String::as_str);
         let topics = Vec::from_iter(
             topics.filter(|topic| !topic.starts_with('_') && !Words::of(topic).has(AUXILIARY)),

@@ -135,7 +135,7 @@ impl Shape {
             ))
             .await;
         if let Some(reason) = self.get("refused") {
-            let init = user.init_with("");
+            let init = user.init_with(self.get("flag").unwrap_or_default());
             assert!(
                 init.code == 2 && init.stderr.contains(reason) && !user.file().exists(),
                 "{name}: {init}"
@@ -228,13 +228,14 @@ impl Shape {
                 self.get("topic").unwrap_or("$DB.events"),
                 self.get("key").unwrap_or(id),
             );
+            let value = self.get("value").unwrap_or(r#"{"n": $n}"#);
             let has_header = |header: &str| {
                 let mut starts = ["[", ", "].into_iter();
                 starts.any(|start| record.contains(&format!("{start}{header}")))
             };
             let is_right = record.starts_with(&expand(&format!("{topic}  key={key}  ")))
                 && has_header(&format!("id:{id}"))
-                && record.ends_with(&expand(r#"  value={"n": $n}"#))
+                && record.ends_with(&expand(&format!("  value={value}")))
                 && self.all("header").all(|header| has_header(&expand(header)));
             assert!(is_right, "{name}, row {number}: {record}\n{file}");
         }
