@@ -36,6 +36,7 @@ pub struct JavaPattern {
     unanchored_regex: OpaqueRegex,
     groups: usize,
     names: Vec<(String, usize)>,
+    unreliable_groups: Vec<usize>,
 }
 
 /// The case sensitivity of a pattern. As with `Pattern.CASE_INSENSITIVE`, only ASCII is folded.
@@ -94,6 +95,7 @@ impl JavaPattern {
             unanchored_regex: compile(&translation.regex)?,
             groups: translation.groups,
             names: translation.names,
+            unreliable_groups: translation.unreliable_groups,
         })
     }
 

@@ -35,16 +35,23 @@ pub enum ReplacementError {
     /// The pattern has no such named group.
     #[error("the pattern has no group named '{0}'; add (?<{0}>…) to it")]
     UnknownName(String),
-    /// The group number exceeds the number of groups in the pattern.
-    #[error(
-        "the replacement refers to group ${group}, but the pattern has {groups} capturing group(s)"
-    )]
+    /// The group number exceeds the number of groups in the pattern, or the group is one whose capture
+    /// can differ from Java's.
+    #[error("the replacement refers to group ${group}, {}", explain_unusable(*.group, *.groups))]
     UnknownNumber {
         /// The referenced group.
         group: usize,
         /// The number of capturing groups in the pattern.
         groups: usize,
     },
+}
+
+fn explain_unusable(group: usize, groups: usize) -> String {
+    if group > groups {
+        return format!("but the pattern has {groups} capturing group(s)");
+    }
+    "which is not supported for a group inside look-ahead, an atomic group or a possessive repetition"
+        .to_owned()
 }
 
 impl JavaReplacement {
@@ -54,7 +61,7 @@ impl JavaReplacement {
     ///
     /// # Errors
     /// Fails if the replacement is malformed or refers to a group that does not exist. Java detects
-    /// this only at the first match.
+    /// this only at the first match. Also fails for a group whose capture can differ from Java's.
     pub fn parse(text: &str, pattern: &JavaPattern) -> Result<Self, ReplacementError> {
         let mut parts = Vec::new();
         let mut literal = String::new();
@@ -70,6 +77,10 @@ impl JavaReplacement {
                         }
                         None => numbered_group(&mut rest, pattern)?,
                     };
+                    if pattern.unreliable_groups.contains(&group) {
+                        let groups = pattern.groups();
+                        return Err(ReplacementError::UnknownNumber { group, groups });
+                    }
                     if !literal.is_empty() {
                         parts.push(ReplacementPart::Literal(std::mem::take(&mut literal)));
                     }

@@ -156,12 +156,6 @@ fn invalid_and_unsupported_patterns_are_rejected_with_position() {
         ),
         ("(?<a>b)(?<a>c)", "duplicate group name 'a'"),
         ("(?<=a)b", "look-behind is not supported"),
-        (
-            "(?!(a)).",
-            "capturing groups are not supported inside look-ahead",
-        ),
-        ("(?>(a)b|a)", "capturing groups are not supported inside"),
-        ("(?<n>a)++", "capturing groups are not supported inside"),
         ("(?U)a", "the flag (?U) is not supported"),
         ("(?x)a", "the flag (?x) is not supported"),
         ("(?m)^a", "the flag (?m) is not supported"),
@@ -246,6 +240,26 @@ fn malformed_replacement_is_rejected_before_matching() {
     ] {
         let error = replace("(?<n>.*)", replacement, "").unwrap_err();
         assert!(error.contains(reason), "{replacement}: {error}");
+    }
+}
+
+#[test]
+fn group_that_java_keeps_after_backtracking_matches_but_cannot_be_referenced() {
+    let others = r"^(?!outbox\.(order)).*$";
+    assert_eq!(replace(others, "x", "outbox.order"), Ok(None));
+    assert_eq!(replace(others, "x.$0", "a"), Ok(Some("x.a".to_owned())));
+    assert_eq!(
+        replace("(a)(?=(b))(.)", "$3$1", "ab"),
+        Ok(Some("ba".to_owned()))
+    );
+
+    for (regex, replacement) in [
+        (others, "$1"),
+        ("(?>(a)b|a)", "$1"),
+        ("(b)(?<n>a)++", "${n}"),
+    ] {
+        let error = replace(regex, replacement, "").unwrap_err();
+        assert!(error.contains("inside look-ahead"), "{regex}: {error}");
     }
 }
 

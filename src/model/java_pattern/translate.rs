@@ -16,6 +16,8 @@ pub(super) struct Translation {
     pub(super) groups: usize,
     /// The group names and their numbers.
     pub(super) names: Vec<(String, usize)>,
+    /// The groups whose captures can differ from Java's, although the match is the same.
+    pub(super) unreliable_groups: Vec<usize>,
 }
 
 /// Parses `pattern` by the rules of `java.util.regex.Pattern` and translates it.
@@ -29,6 +31,7 @@ pub(super) fn translate(pattern: &str, case: Case) -> Result<Translation, Patter
             regex: String::with_capacity(pattern.len() * 2),
             groups: 0,
             names: Vec::new(),
+            unreliable_groups: Vec::new(),
         },
     };
     translator.translate_alternation()?;
@@ -106,7 +109,7 @@ impl PatternTranslator {
         }
         if self.scanner.eat('+') {
             // Possessive: no backtracking into the repetition or any of its iterations.
-            self.reject_captures_since(groups)?;
+            self.distrust_captures_since(groups);
             self.out.regex.insert_str(start, "(?>(?>");
             self.out.regex.push(')');
             self.out.regex.push_str(&quantifier.text);
@@ -266,7 +269,7 @@ impl PatternTranslator {
                 .error("unclosed group; use \\( for a literal parenthesis"));
         }
         if captures_leak {
-            self.reject_captures_since(groups)?;
+            self.distrust_captures_since(groups);
         }
         (self.ignore_case, self.dot_all) = flags;
         self.out.regex.push(')');
@@ -277,17 +280,11 @@ impl PatternTranslator {
         })
     }
 
-    /// Returns an error if the number of capturing groups has grown beyond `groups`. In look-around,
-    /// atomic groups and possessive repetitions, Java keeps captures even after the match backtracks
-    /// to another path.
-    fn reject_captures_since(&self, groups: usize) -> Result<(), PatternError> {
-        if self.out.groups == groups {
-            return Ok(());
-        }
-        Err(self.scanner.error(
-            "capturing groups are not supported inside look-ahead, atomic groups or possessive \
-             repetitions; use (?:…)",
-        ))
+    /// Marks the capturing groups after the first `groups` as unreliable. In look-around, atomic groups
+    /// and possessive repetitions, Java keeps captures even after the match backtracks to another path.
+    fn distrust_captures_since(&mut self, groups: usize) {
+        let inner_groups = groups + 1..=self.out.groups;
+        self.out.unreliable_groups.extend(inner_groups);
     }
 
     /// Parses a group name and the closing `>`.
