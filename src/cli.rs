@@ -138,7 +138,8 @@ enum Command {
     /// Also prints the problems of the running instance, if it responds. This command is read-only.
     ///
     /// Exit codes: 0 `run` can start, possibly with warnings; 1 `run` would start, but would not
-    /// deliver immediately, or the running instance has a problem that pages; 2 invalid configuration; 3 `run` would fail to start.
+    /// deliver immediately, or its first start would change Debezium's deletes, or the running instance
+    /// has a problem that pages; 2 invalid configuration; 3 `run` would fail to start.
     Check(check::CheckArgs),
     /// Show how each configuration property is interpreted, and any differences from Debezium.
     ///

@@ -12,7 +12,7 @@ use super::verdict::{CommandVerdict, InstanceArgs, describe};
 use super::{Exit, Terminal, block_on, print_data, print_error, print_line, traces};
 use crate::config::ConfigFinding;
 use crate::driver::check_connector;
-use crate::model::finding::{Finding, Severity};
+use crate::model::finding::{Finding, FindingSubject, Severity};
 use crate::model::{Cause, Fix, ProblemSeverity, quantity};
 use crate::spelling::spell;
 
@@ -33,7 +33,8 @@ pub(super) struct CheckArgs {
 
 impl CheckArgs {
     /// Checks each connector and returns the most severe result. In decreasing severity: an invalid
-    /// configuration, an error that prevents `run` from starting, a condition that delays delivery.
+    /// configuration, an error that prevents `run` from starting, a condition that delays delivery
+    /// or changes deletes.
     pub(super) fn execute(self) -> Exit {
         let mut max_severity = self.check_config_topic();
         let connectors = match self.sources.connectors(self.connectors.clone()) {
@@ -66,15 +67,17 @@ impl CheckArgs {
                     continue;
                 }
             };
-            let mut findings: Vec<Finding> = loaded
-                .warnings
-                .iter()
-                .map(ConfigFinding::to_warning)
-                .collect();
-            match block_on(check_connector(&loaded.config, &Terminal)) {
-                Ok(connector_findings) => findings.extend(connector_findings),
+            let of_servers = match block_on(check_connector(&loaded.config, &Terminal)) {
+                Ok(findings) => findings,
                 Err(error) => return print_error(&error, Exit::Failed),
-            }
+            };
+            // The finding about deletes includes the configuration's warning.
+            let repeated = loaded.config.changed_deletes.as_deref();
+            let repeated = repeated.filter(|_| changes_deletes(&of_servers));
+            let warnings = loaded.warnings.iter();
+            let warnings = warnings.filter(|warning| Some(*warning) != repeated);
+            let mut findings = Vec::from_iter(warnings.map(ConfigFinding::to_warning));
+            findings.extend(of_servers);
             if let Ok(environment) = self.sources.environment() {
                 findings.extend(traces::check_exporter(&loaded.config, &environment));
             }
@@ -98,7 +101,7 @@ impl CheckArgs {
                 print_text(&findings, &verdict);
             }
 
-            if verdict.exit() == Exit::Failed {
+            if verdict.exit() == Exit::Failed || changes_deletes(&findings) {
                 max_severity = max_severity.max(Severity::Wait);
             }
             max_severity = findings
@@ -150,12 +153,17 @@ impl CheckArgs {
     }
 }
 
+fn changes_deletes(findings: &[Finding]) -> bool {
+    let mut findings = findings.iter();
+    findings.any(|finding| finding.is_about(FindingSubject::ChangedDeletes))
+}
+
 /// Builds the report for a terminal, with what the running instance says.
 fn report_connector(name: &str, findings: &[Finding], verdict: &CommandVerdict) -> TerminalReport {
     let has_failure = findings.iter().any(Finding::is_failure);
     let mut report = report_findings(name, findings);
     report.problems.extend(verdict.diagnostics());
-    if has_failure {
+    if has_failure || changes_deletes(findings) {
         return report;
     }
 
@@ -189,6 +197,7 @@ pub(super) fn report_findings(subject: &str, findings: &[Finding]) -> TerminalRe
     let (tone, outlook) = match findings.iter().map(|finding| finding.severity).max() {
         Some(Severity::Error) => (Tone::Bad, "cannot start"),
         Some(Severity::Wait) => (Tone::Bad, "would start, but would not deliver events yet"),
+        _ if changes_deletes(findings) => (Tone::Bad, "would start, but would change deletes"),
         _ => (Tone::Good, "can start"),
     };
     let mut report = TerminalReport::new(tone, format!("{subject} {outlook}"));
@@ -332,6 +341,9 @@ fn format_summary(findings: &[Finding], verdict: &CommandVerdict) -> String {
     let conclusion = match (errors, waits) {
         (0, 0) if pages > 0 => {
             "`outboxd run` can start, but the running instance needs attention now."
+        }
+        (0, _) if changes_deletes(findings) => {
+            "`outboxd run` would start, but would change what consumers receive for a delete."
         }
         (0, 0) => "`outboxd run` can start.",
         (0, _) => "`outboxd run` would start, but would not deliver events immediately.",

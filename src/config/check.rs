@@ -3,6 +3,7 @@
 //! Reports keys that are unknown, misspelt, rejected or without effect.
 
 mod suggest;
+mod unknown;
 
 use super::dialect::{self, APPLICATION, KeyConvention};
 use super::entry::Entry;
@@ -11,10 +12,8 @@ use super::origin::Layer;
 use super::raw::RawConfig;
 use super::raw::effect::effect_of;
 use super::report::ConfigReport;
-use super::text::{describe_invisible, is_invisible};
 use super::transforms::{NO_ROUTER, Transforms};
-use crate::model::DatabaseKind::MySql;
-use suggest::find_nearest;
+use unknown::{SuspectKey, find_hidden_option};
 
 /// Reports every key that would not have its expected effect.
 pub(super) fn check(raw: &RawConfig, transforms: &Transforms, report: &mut ConfigReport) {
@@ -25,7 +24,20 @@ pub(super) fn check(raw: &RawConfig, transforms: &Transforms, report: &mut Confi
         if report_wrong_prefix(raw, key, entry, transforms.router_alias(), report) {
             continue;
         }
-        match options::find(key, entry.origin().layer(), transforms.router_alias()) {
+
+        let suspect = SuspectKey {
+            raw,
+            key,
+            entry,
+            router_alias: transforms.router_alias(),
+        };
+        let option = options::find(key, entry.origin().layer(), transforms.router_alias());
+        if let Some(intended) = option.and_then(|option| find_hidden_option(key, option)) {
+            suspect.report_misspelling(&intended, report);
+            continue;
+        }
+
+        match option {
             // The options of change events are checked while they are resolved.
             Some(option)
                 if transforms.sends_changes() && option.status_without_router.is_some() => {}
@@ -36,7 +48,8 @@ pub(super) fn check(raw: &RawConfig, transforms: &Transforms, report: &mut Confi
                 report.warning(entry.origin(), &raw.display_key(key), message, remedy);
             }
             Some(option) => check_known_option(raw, key, entry, option, report),
-            None => report_unknown_key(raw, key, entry, transforms.router_alias(), report),
+            None if is_comment(key) => {}
+            None => suspect.report_unknown(report),
         }
     }
     // Warn once for the whole transform, not once per option.
@@ -115,77 +128,6 @@ fn check_known_option(
             report.problem(entry.origin(), key, "this option cannot be used here", fix)
         }
     }
-}
-
-fn report_unknown_key(
-    raw: &RawConfig,
-    key: &str,
-    entry: &Entry,
-    alias: Option<&str>,
-    report: &mut ConfigReport,
-) {
-    if is_comment(key) {
-        return;
-    }
-    let display_key = raw.display_key(key);
-    let layer = entry.origin().layer();
-    if let Some(suggestion) = find_nearest(
-        key.trim_matches(is_invisible),
-        options::candidates(layer, alias),
-    ) {
-        let remedy = match describe_invisible(key) {
-            Some((cause, fix)) => format!("{cause}; {fix}"),
-            None => format!("did you mean {}?", raw.dialect().spell_key(&suggestion)),
-        };
-        let status = options::find(&suggestion, layer, alias).map(|option| {
-            let sources = option.sources();
-            let is_for_mysql_only = sources.iter().all(|it| it.database() == MySql);
-            match effect_of(raw, option, &suggestion) {
-                _ if is_for_mysql_only && raw.source().database() != MySql => Status::NoEffect(""),
-                Effect::Ignored { .. } if option.is_avro() => Status::NoEffect(""),
-                _ => option.status,
-            }
-        });
-        match status {
-            // The correctly spelt key would have no effect either.
-            Some(Status::NoEffect(_) | Status::Better(_) | Status::Renamed(_)) => {
-                let message = "unknown option, which has no effect";
-                report.warning(entry.origin(), &display_key, message, remedy);
-            }
-            _ if !entry.origin().is_argument() && is_other_name(key, &suggestion, alias) => {
-                let remedy = format!(
-                    "remove this option; the similar {} would change what the connector does",
-                    raw.dialect().spell_key(&suggestion)
-                );
-                let message = "unknown option, which Debezium ignores too";
-                report.warning(entry.origin(), &display_key, message, remedy);
-            }
-            // A connector that ran in Kafka Connect must not stop when outboxd takes over.
-            _ if entry.is_submitted => {
-                let message = "unknown option, which has no effect";
-                report.warning(entry.origin(), &display_key, message, remedy);
-            }
-            // Debezium silently ignores the key, so the user does not get the intended behaviour.
-            _ => report.problem(entry.origin(), &display_key, "unknown option", remedy),
-        }
-    } else {
-        report.warning(
-            entry.origin(),
-            &display_key,
-            "this option is unknown and has no effect",
-            "check the spelling or remove the option",
-        );
-    }
-}
-
-/// Returns whether an unknown key consists of words that options have, so that it is probably not a
-/// slip for `nearest`. The options that protect a connection, and outboxd's own, must be exact.
-fn is_other_name(key: &str, nearest: &str, alias: Option<&str>) -> bool {
-    let options = Vec::from_iter(options::candidates(Layer::Set, alias));
-    let words = Vec::from_iter(options.iter().flat_map(|it| it.split('.')));
-    let strict = ["outboxd.", "ssl", "sasl", "tls", "security", "encrypt"];
-    key.split('.').all(|word| words.contains(&word))
-        && !strict.iter().any(|it| nearest.contains(it))
 }
 
 /// Reports a key that is ignored only because its prefix is missing or wrong, as it is in the

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{
-    ContextHeaders, DeliveryOptions, Heartbeat, Http, Log, OffsetStore, OnFatal, PoisonPolicy,
+    ConfigFinding, ContextHeaders, DeliveryOptions, Heartbeat, Http, Log, OffsetStore, OnFatal,
+    PoisonPolicy,
 };
 use crate::model::{
     AvroConverter, AvroConverters, ChangeOptions, GapAuditOptions, SnapshotNarrowing,
@@ -29,6 +30,9 @@ pub(crate) struct Settings {
     pub(crate) router: router::RouterSettings,
     /// The settings for the records of changes that no event router handles.
     pub(crate) changes: Arc<ChangeOptions>,
+    /// The warning about a missing version, if the replaced Debezium evidently sent other records for
+    /// a delete.
+    pub(crate) changed_deletes: Option<Arc<ConfigFinding>>,
     /// The settings of the automatic audits of a log's gaps.
     pub(crate) gap_audit: GapAuditOptions,
     /// Debezium's options that narrow a snapshot.

@@ -19,8 +19,10 @@ fn find(reader: &ConfigReader<'_>) -> Option<DebeziumVersion> {
     }
 
     // Only the option changes the records of a connector with the event router.
-    let mut entries = reader.raw().iter();
-    let has_router = entries.any(|(_, entry)| entry.text().trim().ends_with("EventRouter"));
+    let listed = reader.text("transforms").unwrap_or_default().split(',');
+    let mut classes = listed
+        .filter_map(|alias| reader.configured_value(&format!("transforms.{}.type", alias.trim())));
+    let has_router = classes.any(|class| class.ends_with("EventRouter"));
     (has_version_1_names(reader) && !has_router).then_some(DebeziumVersion::OLDEST)
 }
 

@@ -8,7 +8,7 @@ use super::entry::Entry;
 use super::options;
 use super::origin::{Layer, Origin};
 use super::raw::RawConfig;
-use super::report::ConfigReport;
+use super::report::{ConfigFinding, ConfigReport};
 use super::text::is_quoted;
 
 /// A reader that parses values from a [`RawConfig`], applies the option table's defaults and
@@ -255,6 +255,10 @@ impl<'a> ConfigReader<'a> {
         let origin = self.origin(key);
         let key = self.raw.display_key(key);
         self.report.warning(origin, &key, message, remedy);
+    }
+
+    pub(super) fn last_warning(&self) -> Option<&ConfigFinding> {
+        self.report.warnings().last()
     }
 
     fn usable_entry(&self, key: &str) -> Option<&'a Entry> {

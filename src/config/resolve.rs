@@ -22,6 +22,7 @@ mod narrowing;
 mod offsets;
 mod polling;
 pub(super) mod read;
+mod replaced_version;
 mod router;
 mod runtime;
 mod schemas;
@@ -31,6 +32,7 @@ mod sinks;
 mod source;
 pub(super) mod sqlserver;
 mod stores;
+mod stream_parameters;
 mod tokens;
 mod topics;
 mod tracing;
@@ -81,6 +83,7 @@ pub(super) fn resolve(
         ),
     };
     let topic_prefix = topic_prefix.map(str::to_owned);
+    replaced_version::check(reader);
     let context_headers = changes::has_context_headers(reader, transforms);
     let changes = changes::resolve(reader, transforms).map(Arc::new);
     let position_headers = reader.boolean(POSITION_HEADERS);
@@ -157,6 +160,7 @@ pub(super) fn resolve(
     let tables = source.tables_mut();
     let routed = outboxes(reader, tables.clone(), &router, &context);
     *tables = add_unrouted(reader, routed, transforms, Arc::clone(&changes), context);
+    let changed_deletes = replaced_version::ask(reader, tables, &changes);
     source.set_router_columns(reader, &router);
     let map = match fixed_topic {
         Some(topic) => Some(TopicMap::to_one(topic)),
@@ -181,6 +185,7 @@ pub(super) fn resolve(
         worker: worker.map(Path::to_owned),
         router,
         changes,
+        changed_deletes: changed_deletes.map(Arc::new),
         transforms: chain,
         expansion: expansion?,
         decoding: decoding.unwrap_or_default(),

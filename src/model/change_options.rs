@@ -30,7 +30,7 @@ pub(crate) struct ChangeOptions {
 impl Default for ChangeOptions {
     fn default() -> Self {
         Self {
-            version: DebeziumVersion::LATEST,
+            version: DebeziumVersion::DEFAULT,
             database: String::new(),
             operations: Operations::ALL,
             has_tombstones: true,

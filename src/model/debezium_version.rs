@@ -15,7 +15,9 @@ impl DebeziumVersion {
     /// The oldest version whose records are known.
     pub(crate) const OLDEST: Self = Self::new(1, 9);
     /// The newest version whose records are known.
-    pub(crate) const LATEST: Self = Self::new(3, 6);
+    pub(crate) const LATEST: Self = Self::new(3, 7);
+    /// The version that applies unless one is set. It is part of the envelope, so it must not change.
+    pub(crate) const DEFAULT: Self = Self::new(3, 6);
 
     pub(crate) const fn new(major: u8, minor: u8) -> Self {
         Self { major, minor }
@@ -30,7 +32,7 @@ impl DebeziumVersion {
 
 impl Default for DebeziumVersion {
     fn default() -> Self {
-        Self::LATEST
+        Self::DEFAULT
     }
 }
 

@@ -34,6 +34,9 @@ pub(crate) enum FindingSubject {
     TableDefinition,
     /// The server does not limit a slot's WAL. `run` logs that at every start, and so only briefly.
     UnlimitedWal,
+    /// The connector would handle deletes differently from the Debezium that it is about to replace.
+    /// `run` only warns, but `check` fails.
+    ChangedDeletes,
     /// No broker answers. `init` adds the steps that need none.
     UnreachableBroker,
 }

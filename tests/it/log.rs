@@ -2,6 +2,7 @@
 
 mod acknowledgements;
 mod blocking;
+mod changed_deletes;
 pub(crate) mod chaos;
 mod cleanup;
 mod confirmed_lsn;

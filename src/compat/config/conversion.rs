@@ -123,6 +123,7 @@ impl From<&Common> for Settings {
             offsets: common.offsets,
             http: common.http,
             settings: common.settings,
+            changed_deletes: None,
             gap_audit: Default::default(),
             snapshot_narrowing: Arc::default(),
             written: Default::default(),

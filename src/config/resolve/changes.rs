@@ -1,7 +1,7 @@
 //! Resolves the options that determine the records of tables without the event router.
 
 use super::lists::name_filter;
-use super::{ConfigReader, runtime, schemas};
+use super::{ConfigReader, schemas};
 use crate::config::debezium_version;
 use crate::config::origin::Layer;
 use crate::config::raw::effect::avro_vendor;
@@ -10,15 +10,12 @@ use crate::convert::FieldNames;
 use crate::model::name_adjustment::NameAdjustments;
 use crate::model::{ChangeOptions, DebeziumVersion, KeyColumns, Operations};
 
-const VERSION: &str = DebeziumVersion::OPTION;
-
 /// Resolves the options. A connector with the router has never depended on them, so it starts
 /// although one of them is invalid.
 pub(super) fn resolve(
     reader: &mut ConfigReader<'_>,
     transforms: &Transforms,
 ) -> Option<ChangeOptions> {
-    check_version(reader);
     if transforms.sends_changes() {
         return options(reader);
     }
@@ -130,59 +127,12 @@ pub(super) fn has_context_headers(
     Some(replaces_debezium && debezium_version::read(reader) >= DebeziumVersion::new(3, 2))
 }
 
-/// Reports a version that is invalid, or whose records are not known.
-fn check_version(reader: &mut ConfigReader<'_>) {
-    let fix = "specify Debezium's version, such as 2.7 or 2.7.3.Final";
-    let Some(version) = reader.parse_with(VERSION, fix, str::parse::<DebeziumVersion>) else {
-        return;
-    };
-
-    let nearest = version.clamp(DebeziumVersion::OLDEST, DebeziumVersion::LATEST);
-    if nearest != version {
-        let message =
-            format!("this version's records are not known, and may differ from those of {nearest}");
-        let fix =
-            format!("compare `outboxd peek FILE` with Debezium's records, and then use {nearest}");
-        reader.warning(VERSION, message, fix);
-    }
-}
-
-/// Asks for the version, for a connector that sends change events.
-pub(super) fn ask_for_version(reader: &mut ConfigReader<'_>) {
-    if debezium_version::is_known(reader) || reader.is_set(VERSION) {
-        return;
-    }
-
-    let lacks_mode =
-        |prefix: &String| !reader.is_set(&format!("{prefix}.delete.tombstone.handling.mode"));
-    let difference = if !is_skipped(reader, "d") && unwrap_prefixes(reader).iter().any(lacks_mode) {
-        "up to 3.1, ExtractNewRecordState drops deletes by default and honours delete.handling.mode and \
-         drop.tombstones, whereas now each delete is sent"
-    } else {
-        "earlier versions have other headers, and other fields in the envelope"
-    };
-    let latest = DebeziumVersion::LATEST;
-    let message = format!(
-        "this option is not set, so the records are those of Debezium {latest}: {difference}"
-    );
-
-    // The image is about to be replaced, so only the option can keep the records the same.
-    let fix = match runtime::image_version(reader) {
-        Some(version) => format!("set {VERSION}={version}, the version of Debezium's image"),
-        None => format!(
-            "specify the version that outboxd replaces, or for new consumers set {VERSION}={latest}"
-        ),
-    };
-    reader.warning(VERSION, message, fix);
-}
-
-/// Returns the key prefix of each listed `ExtractNewRecordState`.
-pub(super) fn unwrap_prefixes(reader: &ConfigReader<'_>) -> Vec<String> {
+/// Returns the alias of each listed `ExtractNewRecordState`.
+pub(super) fn unwrap_aliases<'a>(reader: &ConfigReader<'a>) -> Vec<&'a str> {
     let aliases = reader.text("transforms").unwrap_or_default().split(',');
-    let prefixes = aliases.map(|alias| format!("transforms.{}", alias.trim()));
-    let is_unwrap = |prefix: &String| {
-        let class = reader.configured_value(&format!("{prefix}.type"));
+    let is_unwrap = |alias: &&str| {
+        let class = reader.configured_value(&format!("transforms.{alias}.type"));
         class.is_some_and(|class| class.ends_with("ExtractNewRecordState"))
     };
-    prefixes.filter(is_unwrap).collect()
+    aliases.map(str::trim).filter(is_unwrap).collect()
 }

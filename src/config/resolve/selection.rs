@@ -141,8 +141,8 @@ pub(super) fn add_unrouted(
         }),
     });
 
-    if selection.names_unrouted() {
-        changes::ask_for_version(reader);
+    if selection.has_unrouted() {
+        unsupported::check_truncates(reader);
     }
     if !is_beside_router {
         cleanup::check_unrouted(reader, &selection);

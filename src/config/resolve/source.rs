@@ -6,7 +6,7 @@ use std::time::Duration;
 use secrecy::SecretString;
 
 use super::lists::name_filter;
-use super::{ConfigReader, tokens};
+use super::{ConfigReader, stream_parameters, tokens};
 use crate::config::reload::ReloadableConfig;
 use crate::model::{NameFilter, PatternList, PublicationName, Renewal, SlotName};
 use crate::source::postgres::{
@@ -71,6 +71,7 @@ pub(super) fn options(reader: &mut ConfigReader<'_>, has_messages: bool) -> Opti
         "wal2json_rds_streaming",
     ];
     reader.choice("plugin.name", &plugins.map(|plugin| (plugin, Ok(()))));
+    stream_parameters::check(reader);
     let tables = tables(reader);
     let autocreate = autocreate(reader);
     let messages = messages(reader, has_messages);

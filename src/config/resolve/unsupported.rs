@@ -1,7 +1,7 @@
 //! Refuses what outboxd cannot send as Debezium does, once no event router hides the difference.
 
 use super::ConfigReader;
-use super::changes::{is_skipped, unwrap_prefixes};
+use super::changes::{is_skipped, unwrap_aliases};
 use crate::config::debezium_version;
 use crate::config::options::{self, Status};
 use crate::config::raw::effect::is_unused_avro_option;
@@ -31,7 +31,6 @@ pub(super) fn check(reader: &mut ConfigReader<'_>, transforms: &Transforms) {
         reader.problem("table.include.list", message, fix);
     }
     check_option_table(reader);
-    check_truncates(reader);
 
     if transforms.sends_changes() {
         check_router_features(reader, transforms);
@@ -54,12 +53,13 @@ fn check_option_table(reader: &mut ConfigReader<'_>) {
     }
 }
 
-fn check_truncates(reader: &mut ConfigReader<'_>) {
+/// Warns if Debezium would send truncates.
+pub(super) fn check_truncates(reader: &mut ConfigReader<'_>) {
     // Debezium 1 has another option for them.
     let version = debezium_version::read(reader);
-    let is_always_applied = |prefix: &String| !reader.is_set(&format!("{prefix}.predicate"));
+    let is_always_applied = |alias: &&str| !reader.is_set(&format!("transforms.{alias}.predicate"));
     let are_dropped = version >= DebeziumVersion::new(2, 4)
-        && unwrap_prefixes(reader).iter().any(is_always_applied);
+        && unwrap_aliases(reader).iter().any(is_always_applied);
     if is_skipped(reader, "t") || version.major < 2 || are_dropped {
         return;
     }
@@ -74,7 +74,7 @@ fn check_truncates(reader: &mut ConfigReader<'_>) {
         "if no consumer needs truncates, set skipped.operations={}",
         list.join(",")
     );
-    reader.problem("skipped.operations", message, fix);
+    reader.warning("skipped.operations", message, fix);
 }
 
 /// Refuses the features that work only on the router's events.

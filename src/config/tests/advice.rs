@@ -38,12 +38,9 @@ fn reference(advice: &str) -> &str {
 #[test]
 fn advice_for_debezium_server_uses_its_keys() {
     let router = "debezium.transforms.r.type=io.debezium.transforms.outbox.EventRouter\n";
-    let header = "debezium.transforms=h\ndebezium.transforms.h.headers=a\n\
-        debezium.transforms.h.type=org.apache.kafka.connect.transforms.DropHeaders\n";
-    let unlisted = format!("{header}{router}");
     let tls =
         format!("debezium.transforms=r\n{router}debezium.source.database.sslmode=verify-ca\n");
-    for extra in [router, &unlisted, "debezium.transforms=r\n", &tls] {
+    for extra in ["debezium.transforms=r\n", &tls] {
         let text = format!("{SERVER}{extra}");
         let problem = only_problem(&ConfigFixture::new_key("s.properties", &text));
         let fixed = text + &assignments(&problem.remedy).join("\n");
@@ -130,7 +127,7 @@ fn explain_rejects_a_table_that_prevents_startup() {
             "org.apache.kafka.connect.transforms.predicates.TopicNameMatches",
         ),
         ("predicates.p.pattern", ".*outbox"),
-        ("skipped.operations", "none"),
+        ("provide.transaction.metadata", "true"),
     ]);
     let problems = |overrides: &[String]| {
         explain(&fixture.connector, None, overrides, &Environment::default()).problems

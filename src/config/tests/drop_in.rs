@@ -46,21 +46,6 @@ fn old_heartbeat_prefix_is_kept_with_a_warning() {
 }
 
 #[test]
-fn unknown_option_that_is_not_a_slip_is_only_a_warning() {
-    for key in [
-        "transforms.outbox.route.key.field",
-        "transforms.outbox.table.field.additional.placement",
-    ] {
-        let fixture = ConfigFixture::minimal(&[(key, "type")]);
-        assert_one(&fixture.warnings(), "Debezium ignores too");
-        let argument = ConfigFixture::minimal(&[]).set(&format!("{key}=type"));
-        assert_one(&argument.problems(), "did you mean");
-    }
-    let tls = ConfigFixture::minimal(&[("producer.override.security.protocols", "SSL")]);
-    assert_one(&tls.problems(), "did you mean");
-}
-
-#[test]
 fn unsupported_delegate_is_refused_only_if_something_needs_it() {
     for class in [
         "io.apicurio.registry.utils.converter.ExtJsonConverter",

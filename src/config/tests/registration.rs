@@ -188,7 +188,6 @@ fn options_that_reach_beyond_the_connector_are_refused() {
         "producer.override.sasl.oauthbearer.token.endpoint.url=file:///etc/hostname",
         "producer.override.sasl.jaas.config=OAuthBearerLoginModule~required~oauth.token.endpoint.uri=\"http://localhost\";",
         "outboxd.sink.type=stdout",
-        "debezium.source.outboxd.sink.type=stdout",
         "debezium.sink.eventhubs.hubname=a debezium.sink.type=eventhubs",
         "outboxd.on.fatal=exit",
         "outboxd.http.verbs=true",
@@ -202,7 +201,8 @@ fn options_that_reach_beyond_the_connector_are_refused() {
 fn workers_keys_and_misspelt_keys_have_no_effect() {
     let config = assert_accepted(
         SASL_WORKER,
-        "bootstrap.servers=elsewhere:1 offset.storage.file.filename=/etc/hostname slot.nam=a",
+        "bootstrap.servers=elsewhere:1 offset.storage.file.filename=/etc/hostname slot.nam=a \
+         debezium.source.outboxd.sink.type=stdout",
     );
     assert_eq!(
         config.sink.endpoint().brokers.as_deref(),

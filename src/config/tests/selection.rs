@@ -77,17 +77,6 @@ fn transforms_for_other_tables_are_accepted() {
 }
 
 #[test]
-fn unlisted_router_gets_one_refusal_that_names_the_consequence() {
-    let changes = [("transforms", "unwrap"), ("transforms.unwrap.type", UNWRAP)];
-    let problems = ConfigFixture::minimal(&changes).problems();
-    assert_eq!(problems.len(), 1, "{problems:#?}");
-    assert!(problems[0].contains("changes the topic, key and value"));
-
-    let list = problems[0].rsplit('"').nth(1).unwrap();
-    ConfigFixture::minimal(&[("transforms", list)]).config();
-}
-
-#[test]
 fn outbox_that_the_routers_predicate_excludes_is_not_routed() {
     for (pattern, negate, expected) in [
         ("outbox", "false", TableKind::Outbox),

@@ -74,13 +74,13 @@ fn specific_format_setting_overrides_general_one() {
 #[test]
 fn findings_use_the_original_key_names() {
     let problems = server_fixture(
-        "debezium.transforms.outbox.route.by.feild=s\ndebezium.source.database.port=x\ndebezium.sink.type=pulsar\ndebezium.format.value=protobuf\n",
+        "debezium.source.publication.nmae=s\ndebezium.source.database.port=x\ndebezium.sink.type=pulsar\ndebezium.format.value=protobuf\n",
     )
     .load()
     .unwrap_err()
     .to_string();
     for expected in [
-        "debezium.transforms.outbox.route.by.feild: unknown option; did you mean debezium.transforms.outbox.route.by.field?",
+        "debezium.source.publication.nmae: unknown option; did you mean debezium.source.publication.name?",
         "debezium.source.database.port: 'x' is not a valid port",
         "debezium.sink.type: \"pulsar\" is not a valid value",
         "debezium.format.value: the converter 'protobuf' is not supported",

@@ -160,15 +160,92 @@ fn other_sources_are_refused_with_the_reason() {
 }
 
 #[test]
-fn truncates_are_refused_where_debezium_sends_them() {
+fn truncates_cause_a_warning_where_debezium_sends_them() {
     const KEY: &str = "skipped.operations";
     for (value, corrected) in [("none", "t"), ("u, d", "u,d,t")] {
-        let problem = assert_refused(&envelope(&[(KEY, value)]), KEY);
-        assert!(problem.ends_with(&format!("\"{corrected}\"")), "{problem}");
+        let warnings = envelope(&[(KEY, value), (VERSION, "3.6")]).warnings();
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
+        assert!(warnings[0].ends_with(&format!("\"{corrected}\"")));
 
-        envelope(&[(KEY, corrected)]).load().unwrap();
-        envelope(&[(KEY, value), (VERSION, "1.9")]).load().unwrap();
-        flat(&[(KEY, value)]).load().unwrap();
+        envelope(&[(KEY, corrected), (VERSION, "3.6")]).config();
+        envelope(&[(KEY, value), (VERSION, "1.9")]).config();
+        flat(&[(KEY, value), (VERSION, "3.6")]).config();
+        ConfigFixture::minimal(&[(KEY, value)]).config();
+    }
+}
+
+#[test]
+fn unlisted_router_is_ignored_with_a_warning() {
+    let fixture = ConfigFixture::minimal(&[("transforms", ""), (VERSION, "3.6")]);
+    assert!(!fixture.config_ignoring_warnings().transforms.has_router());
+    let warnings = fixture.warnings();
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+    assert!(warnings[0].contains("transforms.outbox.type: has no effect"));
+}
+
+#[test]
+fn newest_version_is_accepted_but_is_not_the_default() {
+    let config = envelope(&[(VERSION, "3.7.1.Final")]).config();
+    assert_eq!(config.changes.version, DebeziumVersion::new(3, 7));
+    assert_eq!(envelope(&[(VERSION, "3.8")]).warnings().len(), 1);
+
+    let config = envelope(&[]).config_ignoring_warnings();
+    assert_eq!(config.changes.version, DebeziumVersion::new(3, 6));
+}
+
+#[test]
+fn changed_deletes_are_recognised_from_the_image_or_an_option() {
+    const MODE: (&str, &str) = ("transforms.flat.delete.tombstone.handling.mode", "rewrite");
+    const LEGACY: &str = "transforms.flat.delete.handling.mode";
+    const KEEPS_TOMBSTONES: (&str, &str) = ("transforms.flat.drop.tombstones", "false");
+    const NO_TOMBSTONES: (&str, &str) = ("tombstones.on.delete", "false");
+    let with_image = |mut fixture: ConfigFixture, tag: &str| {
+        let worker = fixture.dir.path().join("compose.yaml");
+        let text = format!(
+            "services:\n  connect:\n    image: debezium/connect:{tag}\n    environment:\n      \
+             BOOTSTRAP_SERVERS: kafka:9092\n"
+        );
+        std::fs::write(&worker, text).unwrap();
+        fixture.worker = Some(worker);
+        fixture
+    };
+
+    for (tag, changes, expected) in [
+        ("2.7.3.Final", &[][..], Some("2.7")),
+        ("2.4", &[MODE], Some("2.4")),
+        ("latest", &[(LEGACY, "rewrite")], Some("3.1")),
+        ("latest", &[KEEPS_TOMBSTONES], Some("3.1")),
+        ("latest", &[(LEGACY, "none"), KEEPS_TOMBSTONES], Some("3.1")),
+        // Both versions send the same records for a delete.
+        ("2.7", &[MODE], None),
+        ("2.7", &[(LEGACY, "none")], None),
+        (
+            "2.7",
+            &[(LEGACY, "none"), KEEPS_TOMBSTONES, NO_TOMBSTONES],
+            None,
+        ),
+        ("2.7", &[("skipped.operations", "d,t")], None),
+        ("3.2", &[(LEGACY, "rewrite")], None),
+        ("latest", &[MODE, (LEGACY, "drop")], None),
+        // Nothing shows the version, or the user has chosen one.
+        ("latest", &[], None),
+        ("2.7", &[(VERSION, "3.6")], None),
+    ] {
+        let loaded = with_image(flat(changes), tag).load().unwrap();
+        assert_eq!(loaded.config.changes.version, DebeziumVersion::DEFAULT);
+        let warning = loaded.config.changed_deletes.as_deref();
+        assert_eq!(warning.is_some(), expected.is_some(), "{tag} {changes:?}");
+
+        if let Some((warning, version)) = warning.zip(expected) {
+            let line = format!("set \"{VERSION}\": \"{version}\"");
+            assert!(warning.remedy.starts_with(&line), "{warning}");
+            assert!(loaded.warnings.contains(warning));
+        }
+    }
+
+    for fixture in [envelope(&[]), ConfigFixture::minimal(&[])] {
+        let config = with_image(fixture, "2.7").config_ignoring_warnings();
+        assert_eq!(config.changed_deletes, None);
     }
 }
 
@@ -201,7 +278,7 @@ fn version_is_asked_for_only_where_it_matters() {
     assert_eq!(version(envelope(&old_names)), DebeziumVersion::OLDEST);
     assert_eq!(
         version(ConfigFixture::minimal(&old_names)),
-        DebeziumVersion::LATEST
+        DebeziumVersion::DEFAULT
     );
 
     let own_mapping = envelope(&old_names).set("outboxd.message.topic=orders");
@@ -246,7 +323,7 @@ fn cleanup_is_refused_unless_one_table_is_named() {
 
 #[test]
 fn table_beside_a_router_is_refused_alone_and_never_cleaned() {
-    let tables_with = |skipped| {
+    let tables_with = |option| {
         let fixture = ConfigFixture::minimal(&[
             ("table.include.list", "public.outbox,public.orders"),
             ("predicates", "outbox"),
@@ -256,22 +333,22 @@ fn table_beside_a_router_is_refused_alone_and_never_cleaned() {
             ),
             ("predicates.outbox.pattern", ".*outbox"),
             ("transforms.outbox.predicate", "outbox"),
-            ("skipped.operations", skipped),
+            option,
         ]);
         fixture.config_ignoring_warnings().source.tables.clone()
     };
     let outbox = table("outbox");
     let orders = table("orders");
 
-    let tables = tables_with("d,t");
+    let tables = tables_with(("skipped.operations", "d,t"));
     assert_eq!(tables.wanted_operations(&outbox), Operations::INSERTS);
     assert!(tables.wanted_operations(&orders).updates);
     assert!(tables.allows_cleanup(&outbox) && !tables.allows_cleanup(&orders));
 
-    let tables = tables_with("none");
+    let tables = tables_with(("provide.transaction.metadata", "true"));
     assert_eq!(tables.kind_by_name(&orders), Ok(TableKind::SentAsItIs));
     assert_eq!(
         tables.unsupported_option(&orders).unwrap(),
-        "skipped.operations"
+        "provide.transaction.metadata"
     );
 }

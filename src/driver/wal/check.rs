@@ -11,7 +11,7 @@ use crate::model::{SourceTopics, TopicName};
 use crate::relay::cleanup::check_cleanup;
 use crate::relay::findings::{TopicSample, check_keys};
 use crate::relay::wal::findings::conversion::{unconverted_finding, unconverted_slot};
-use crate::relay::wal::findings::{cannot_tell, existing_rows_warning};
+use crate::relay::wal::findings::{cannot_tell, check_changed_deletes, existing_rows_warning};
 use crate::relay::wal::{
     Convertibility, DueStart, Survey, check_existing_rows, check_standby_lag, decode_external_slot,
     external_slot_finding,
@@ -58,6 +58,7 @@ pub(super) async fn check_database(
     let of_slot = Box::pin(check_slot(&database, &survey)).await;
     findings.extend(survey.findings(survey.strict_checklist(), of_slot));
     findings.extend(survey.unknown.iter().cloned());
+    findings.extend(check_changed_deletes(&survey));
     findings.extend(Box::pin(check_earlier_events(&database, &survey)).await);
 
     let expected = Box::pin(check_expected_gaps(&database, &survey)).await;

@@ -4,7 +4,7 @@ mod overlap;
 
 use serde_json::Value;
 
-use super::findings::check_role_exists;
+use super::findings::{check_changed_deletes, check_role_exists};
 use super::peek::peek;
 use super::survey::Survey;
 use crate::config::PostgresSettings;
@@ -24,7 +24,7 @@ pub(crate) struct Adoption {
     pub(crate) slot: Option<SlotFacts>,
     /// The offset that Debezium has stored.
     pub(crate) offset: OffsetLookup,
-    /// The findings that prevent outboxd from running.
+    /// The findings that prevent outboxd from running, or make the takeover unsafe.
     pub(crate) obstacles: Vec<Finding>,
     /// The maximum number of duplicates, or `None` if unknown. These are the events that Debezium
     /// delivered but that the slot has not confirmed. It is an upper bound because the rows of one
@@ -92,6 +92,7 @@ impl Handover {
         };
         obstacles.extend(check_role_exists(&survey.facts, config));
         obstacles.retain(|finding| finding.severity == Severity::Error);
+        obstacles.extend(check_changed_deletes(&survey));
         obstacles.append(&mut survey.unknown);
         let mut handover = Self {
             adoption: Adoption {

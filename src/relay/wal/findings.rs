@@ -6,6 +6,7 @@
 mod all_tables;
 mod alteration;
 mod awaited_table;
+mod changed_deletes;
 pub(crate) mod conversion;
 mod copied_database;
 mod first_start;
@@ -32,6 +33,7 @@ mod younger_slot;
 pub(crate) use all_tables::creation_options;
 pub(crate) use alteration::replica_identity_sql;
 pub(crate) use awaited_table::AwaitedTable;
+pub(crate) use changed_deletes::check_changed_deletes;
 pub(super) use copied_database::is_copied_database;
 pub(crate) use holding_slot::check_holding_slot;
 pub(super) use isolation::Isolated;

@@ -142,6 +142,7 @@ async fn failed_connector_does_not_block_others_and_recovers() {
 async fn invalid_connector_file_does_not_block_other_connectors() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let mut broken = Setup::new(&database);
+    broken.connector.remove("slot.name");
     broken.set("slot.nmae", "x");
     let mut setup = combine(Setup::new(&database), broken);
     setup.arguments = ["--log-format", "json"].map(str::to_owned).to_vec();

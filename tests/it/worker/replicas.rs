@@ -181,8 +181,9 @@ async fn connectors_that_cannot_move_are_reported_and_their_slots_watched() {
     topic::create_with_config(kafka, configs, 1, &[("cleanup.policy", "compact")]).await;
     let config = example_connector(&database);
     let mut without_router = config.clone();
-    // A router that is defined but not listed is refused.
+    // Without the router, the table list is required.
     without_router.remove("transforms");
+    without_router.remove("table.include.list");
     let other_slot = format!("{slot}_envelope");
     database
         .execute(&format!(

@@ -91,7 +91,7 @@ fn all_errors_are_reported_together_with_location_and_fix() {
     let mut connector: Value = serde_json::from_slice(&std::fs::read(example).unwrap()).unwrap();
     for (key, value) in [
         ("slot.name", "My-Slot"),
-        ("transforms.outbox.route.topic.replacment", "x"),
+        ("outboxd.htp.port", "x"),
         ("database.port", "five"),
         ("database.password", "${env:OUTBOXD_TEST_NO_SUCH_VARIABLE}"),
     ] {
@@ -106,8 +106,8 @@ fn all_errors_are_reported_together_with_location_and_fix() {
     for expected in [
         "connector.json:",
         "slot.name",
-        "transforms.outbox.route.topic.replacment",
-        "route.topic.replacement",
+        "outboxd.htp.port",
+        "outboxd.http.port",
         "database.port",
         "OUTBOXD_TEST_NO_SUCH_VARIABLE",
     ] {
