@@ -463,7 +463,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     connector("truncate.handling.mode", "skip", ALL, NoEffect("truncates are never sent"), "Whether Debezium 1 sends truncates.").without_router(OnlyDefault("truncates are never sent")),
     connector("skip.messages.without.change", "false", ALL, NoEffect("only inserts are sent, and an insert always changes data"), "Whether updates that change no captured column are skipped.").without_router(Honoured),
     connector("tombstones.on.delete", "true", ALL, NoEffect("the event router drops deletes and their tombstones"), "Whether a delete is followed by a tombstone.").without_router(Honoured),
-    connector("message.key.columns", "", ALL, NoEffect(SET_BY_ROUTER), "Columns that form the key of a change event.").without_router(Honoured),
+    connector("message.key.columns", "", ALL, NoEffect("the event router sets the key of every record, and on PostgreSQL only uses these columns to tell which updates are events"), "Columns that form the key of a change event.").without_router(Honoured),
     connector("message.prefix.include.list", "", WAL, Honoured, "Prefixes of logical decoding messages to read."),
     connector("message.prefix.exclude.list", "", WAL, Honoured, "Prefixes of logical decoding messages to skip."),
 
