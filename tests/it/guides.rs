@@ -6,4 +6,5 @@ mod examples;
 mod local;
 mod managed;
 mod replace_worker;
+mod strimzi;
 mod upgrade;

@@ -9,7 +9,7 @@ mod faults;
 mod gaps;
 mod health;
 mod healthy_start;
-mod helm;
+pub mod helm;
 mod http_access;
 mod https;
 mod logs;

@@ -23,7 +23,9 @@ connectors: {}
 
 # Kafka Connect worker settings for all connectors (bootstrap.servers, converters, producer.*), as a
 # map or as the text of a file. With config.storage.topic and no connectors above, or with
-# http.registration, outboxd runs the connectors in that topic (worker mode).
+# http.registration, outboxd runs the connectors in that topic (worker mode). The file can be Strimzi's
+# KafkaConnect resource, whose Secrets, volumes and variables the pods then get
+# (docs/start/from-strimzi.md).
 worker: {}
 
 # Existing Secrets, each mounted at /run/secrets/NAME. Refer to a key as ${dir:/run/secrets/NAME:KEY}.
@@ -37,8 +39,8 @@ worker: {}
 secrets: {}
 
 # The chart mounts the Secrets and ConfigMaps in Strimzi's ${secrets:[NAMESPACE/]NAME:KEY} and
-# ${configmaps:[NAMESPACE/]NAME:KEY} references, always from the release's namespace. List any others
-# by name, such as those of a provider that the worker calls something else.
+# ${configmaps:[NAMESPACE/]NAME:KEY} references, always from the release's namespace, also if the
+# worker gives these providers other names. List any others, such as those of registered connectors.
 providers:
   secrets: []
   configmaps: []
@@ -58,6 +60,10 @@ http:
 
 # A log level, or filter directives in RUST_LOG syntax.
 logLevel: ""
+
+# Starts the pods without the relay, so that `kubectl exec` can run commands such as `outboxd adopt`
+# with the release's files and Secrets while no event is delivered.
+idle: false
 
 # One replica delivers each connector's events, and the other is on standby.
 replicaCount: 2

@@ -99,8 +99,8 @@ fn oauth_with_a_client_secret_is_imported_with_the_endpoints_ca() {
     let fixture = with_resource(&[TLS, &oauth], &[]);
     let file = fixture.dir.path().join("secrets/ca/endpoint.pem");
 
-    let authorities = include_str!("../../../tests/config/stores/authorities.pem");
-    std::fs::write(&file, authorities).unwrap();
+    let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/config/stores");
+    std::fs::copy(stores.join("authorities.pem"), &file).unwrap();
     assert!(
         sink_options::<KafkaOptions>(&fixture.config())
             .tokens

@@ -2,13 +2,16 @@
 
 mod delivery;
 mod monitoring;
-mod pod;
+pub mod pod;
+mod strimzi;
 mod values;
 
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
 
+use crate::support::guide::project_dir;
 use crate::support::outboxd::CommandOutput;
 use crate::support::services::{dev_script_path, scratch_dir};
 
@@ -16,7 +19,7 @@ const YAML_TO_JSON: &str =
     "import json, sys, yaml; print(json.dumps(list(yaml.load_all(sys.stdin, yaml.CSafeLoader))))";
 
 /// The resources and notes of a release named `relay` in the namespace `events`.
-struct Release {
+pub struct Release {
     resources: Vec<Value>,
     notes: String,
 }
@@ -32,20 +35,25 @@ impl Release {
     fn try_render(examples: &[&str], values: &Value) -> Result<Self, String> {
         let file = scratch_dir("helm").join("values.json");
         std::fs::write(&file, values.to_string()).expect("write the values");
+
+        let examples = examples.iter();
+        let mut flags: Vec<String> = examples
+            .map(|example| format!("--values=docker/helm/examples/{example}.yaml"))
+            .collect();
+        flags.push(format!("--values={}", file.display()));
+        Self::render_with_flags(project_dir(), &flags)
+    }
+
+    /// Renders the chart with Helm's flags, whose files are relative to `dir`.
+    pub fn render_with_flags(dir: &Path, flags: &[String]) -> Result<Self, String> {
         let mut helm = Command::new(dev_script_path("helm"));
-        helm.current_dir(env!("CARGO_MANIFEST_DIR"));
+        helm.current_dir(dir);
         // Unlike `helm template`, this also renders the notes. It does not connect to a cluster.
-        helm.args([
-            "install",
-            "relay",
-            "docker/helm/outboxd",
-            "--dry-run=client",
-        ]);
+        helm.args(["install", "relay", "--dry-run=client"]);
+        helm.arg(project_dir().join("docker/helm/outboxd"));
         helm.args(["--namespace=events", "--output=json"]);
-        for example in examples {
-            helm.arg(format!("--values=docker/helm/examples/{example}.yaml"));
-        }
-        let output = helm.arg("--values").arg(file).output().expect("run Helm");
+
+        let output = helm.args(flags).output().expect("run Helm");
         let output = CommandOutput::from_output(output);
         if output.code != 0 {
             return Err(output.stderr);

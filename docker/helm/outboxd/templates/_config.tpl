@@ -24,7 +24,7 @@
     {{- $_ := set $files (printf "%s.json" $name) (toPrettyJson $file) -}}
   {{- end -}}
 {{- end -}}
-{{- if not (or $files .Values.http.registration (include "outboxd.workerFile" . | contains "config.storage.topic")) -}}
+{{- if not (or $files .Values.http.registration (include "outboxd.hasConfigTopic" .)) -}}
   {{- required "connectors is empty; add a connector to your values, pass a file with --set-file connectors.NAME=FILE, or give the worker a config.storage.topic" "" -}}
 {{- end -}}
 {{- toYaml $files -}}
@@ -39,6 +39,11 @@
 {{ $key }}={{ $value | replace "\\" "\\\\" | replace "\n" "\\n" | replace "\r" "\\r" }}
 {{ end -}}
 {{- end -}}
+{{- end -}}
+
+{{/* Not empty if the worker names a config topic, as an option or in Strimzi's field for it. */}}
+{{- define "outboxd.hasConfigTopic" -}}
+{{- include "outboxd.workerFile" . | regexFind `config\.storage\.topic|configStorageTopic` -}}
 {{- end -}}
 
 {{/* The ConfigMap's data. */}}
@@ -64,21 +69,31 @@
 
 {{/*
 The Secrets and ConfigMaps for Strimzi's config providers, by volume name, as YAML: those that the
-configuration refers to, and those in .Values.providers. A name that is used with two namespaces is
-left out, because one volume would answer for both.
+configuration refers to, those with a KafkaConnect resource's credentials, and those in
+.Values.providers. A name that is used with two namespaces is left out, because one volume would
+answer for both.
 */}}
 {{- define "outboxd.providerVolumes" -}}
 {{- $files := include "outboxd.configFiles" . | fromYaml | values -}}
 {{- $text := concat $files (.Values.extraArgs | default list) | join "\n" -}}
 {{- $volumes := dict -}}
-{{- range $kind := list "secrets" "configmaps" -}}
+{{- range $kind, $class := dict "secrets" "KubernetesSecret" "configmaps" "KubernetesConfigMap" -}}
+  {{- $providers := list $kind (printf "strimzi%s" $kind) -}}
+  {{- range regexFindAll (printf `config\.providers\.[\w-]+\.class\W+io\.strimzi\.kafka\.%s` $class) $text -1 -}}
+    {{- $providers = index (splitList "." .) 2 | append $providers -}}
+  {{- end -}}
   {{- $namespaces := dict -}}
-  {{- range regexFindAll (printf "\\$\\{(strimzi)?%s:([a-z0-9][a-z0-9.-]*/)?[a-z0-9][a-z0-9.-]*:" $kind) $text -1 -}}
+  {{- range regexFindAll (printf "\\$\\{(%s):([a-z0-9][a-z0-9.-]*/)?[a-z0-9][a-z0-9.-]*:" (join "|" $providers)) $text -1 -}}
     {{- $path := index (splitList ":" .) 1 -}}
     {{- $namespace := contains "/" $path | ternary (dir $path) $.Release.Namespace -}}
     {{- $_ := set $namespaces (base $path) (append (get $namespaces (base $path) | default list) $namespace | uniq) -}}
   {{- end -}}
   {{- $names := get ($.Values.providers | default dict) $kind | default list -}}
+  {{- if eq $kind "secrets" -}}
+    {{- range include "outboxd.strimzi.secretNames" $ | fromJsonArray -}}
+      {{- if not (hasKey $namespaces .) }}{{ $names = append $names . }}{{ end -}}
+    {{- end -}}
+  {{- end -}}
   {{- range $name, $used := $namespaces -}}
     {{- if eq (len $used) 1 }}{{ $names = append $names $name }}{{ end -}}
   {{- end -}}

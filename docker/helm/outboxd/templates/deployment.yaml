@@ -1,3 +1,4 @@
+{{- $strimzi := include "outboxd.strimzi.storage" . | fromJson -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -45,7 +46,12 @@ spec:
         - name: outboxd
           image: {{ include "outboxd.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- if .Values.idle }}
+          {{- /* As process 1, sleep itself would ignore SIGTERM. */}}
+          command: [sh, -c, "trap 'exit 0' TERM; sleep infinity & wait"]
+          {{- else }}
           args: {{- prepend (.Values.extraArgs | default list) "run" | toYaml | nindent 12 }}
+          {{- end }}
           env:
             - name: OUTBOXD_CONFIG
               value: {{ include "outboxd.connectorPaths" . | quote }}
@@ -53,7 +59,7 @@ spec:
             - name: OUTBOXD_WORKER
               value: /etc/outboxd/worker.properties
             {{- end }}
-            {{- if or .Values.http.registration (include "outboxd.workerFile" . | contains "config.storage.topic") }}
+            {{- if or .Values.http.registration (include "outboxd.hasConfigTopic" .) }}
             {{- /* The pod's host name, which would be the worker_id, does not resolve. */}}
             - name: ADVERTISED_HOST_NAME
               valueFrom:
@@ -83,6 +89,9 @@ spec:
             - name: OUTBOXD_LOG
               value: {{ quote . }}
             {{- end }}
+            {{- with include "outboxd.strimzi.env" . | fromJsonArray }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -92,7 +101,8 @@ spec:
           ports:
             - name: http
               containerPort: {{ .Values.http.port }}
-          {{- range $field := list "startupProbe" "livenessProbe" "readinessProbe" "securityContext" }}
+          {{- $probes := .Values.idle | default false | ternary list (list "startupProbe" "livenessProbe" "readinessProbe") }}
+          {{- range $field := append $probes "securityContext" }}
           {{- with get $.Values $field }}
           {{ $field }}: {{- toYaml . | nindent 12 }}
           {{- end }}
@@ -115,6 +125,9 @@ spec:
             - name: {{ $volume }}
               mountPath: /run/outboxd/{{ $source.kind }}/{{ $source.name }}
               readOnly: true
+            {{- end }}
+            {{- with $strimzi.volumeMounts }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
@@ -141,6 +154,9 @@ spec:
           {{- else }}
           configMap: {name: {{ quote $source.name }}, optional: true}
           {{- end }}
+        {{- end }}
+        {{- with $strimzi.volumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

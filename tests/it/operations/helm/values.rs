@@ -104,6 +104,20 @@ fn only_a_configuration_change_replaces_the_pods() {
 }
 
 #[test]
+fn idle_pod_has_the_files_but_neither_relay_nor_probes() {
+    let running = Release::render(&["claims"], &json!({}));
+    let idle = Release::render(&["claims"], &json!({"idle": true}));
+
+    for field in ["env", "volumeMounts", "securityContext"] {
+        assert_eq!(idle.container()[field], running.container()[field]);
+    }
+    for field in ["args", "startupProbe", "livenessProbe", "readinessProbe"] {
+        assert_eq!(idle.container()[field], Value::Null, "{field}");
+    }
+    assert!(idle.notes.contains("idle=false"), "{}", idle.notes);
+}
+
+#[test]
 fn memory_limit_grows_with_connectors_and_budget_unless_set() {
     let connectors: Map<String, Value> = (0..30).map(|n| (format!("c{n}"), json!("a=b"))).collect();
     let mut values = json!({"connectors": connectors, "memoryBudgetMiB": 2048});
