@@ -61,8 +61,7 @@ pub(crate) trait SinkProbe: Send + Sync {
     }
 
     /// Reads the credentials again, and tests them with a new client if they are not the producer's.
-    /// `topic` is that of the oldest record in flight. A producer that is about to read them
-    /// itself, as when it reconnects, reports them as unchanged.
+    /// `topic` is that of the oldest record in flight.
     async fn check_credentials(&self, _topic: Option<&str>, _timeout: Duration) -> Credentials {
         Credentials::Unchanged
     }

@@ -159,7 +159,7 @@ fn replaced_store_is_reread_and_a_missing_one_is_kept() {
         store.path().display()
     )));
     let mut count_roots = || {
-        options.reload();
+        options.reload_certificates();
         options.tls.as_ref().unwrap().read_roots().unwrap().len()
     };
 

@@ -77,29 +77,35 @@ impl<T: Transport> SinkProbe for QueuedProbe<T> {
     }
 
     async fn check_credentials(&self, topic: Option<&str>, timeout: Duration) -> Credentials {
-        // A broker may test a credential only for a destination.
-        let destination = self.health.any_healthy_destination();
-        let destination = destination.or(topic.map(str::to_owned));
-        let (Some(transport), Some(destination)) = (self.transport.upgrade(), destination) else {
+        let transport = self.transport.upgrade();
+        let Some(candidate) = transport.and_then(|it| it.with_new_credentials()) else {
             return Credentials::Unchanged;
         };
 
-        // Whatever the error, the other keys must not wait until this producer has finished.
-        let are_old_rejected = topic.is_some_and(|topic| self.health.error(topic).is_some());
+        // A broker may test a credential only for a destination.
+        let destination = self.health.any_healthy_destination();
+        let destination = destination.or(topic.map(str::to_owned));
+
+        // Whatever the error of a record, the other keys must not wait until this producer has finished.
+        let is_refused = |problem: Problem| problem.cause == Cause::AuthenticationFailed;
+        let are_old_rejected = topic.is_some_and(|topic| self.health.error(topic).is_some())
+            || self.check_reachable(timeout).await.is_err_and(is_refused);
 
         // A working login is not given up for one whose permissions cannot be tested.
-        if !T::HAS_AUTHORISED_LINKS && !are_old_rejected {
+        let can_test_permissions = T::HAS_AUTHORISED_LINKS && destination.is_some();
+        if !can_test_permissions && !are_old_rejected {
             return Credentials::Unchanged;
         }
 
         let trial = self.runtime.spawn(async move {
-            let Some(candidate) = transport.with_new_credentials() else {
-                return Credentials::Unchanged;
-            };
-
-            let attaching = Box::pin(candidate.attach(&destination));
-            let credentials = match tokio::time::timeout(timeout, attaching).await {
-                Ok(Ok(_)) => Credentials::Proved { are_old_rejected },
+            let request = Box::pin(async {
+                match &destination {
+                    Some(destination) => candidate.attach(destination).await.map(drop),
+                    None => candidate.ping(None).await,
+                }
+            });
+            let credentials = match tokio::time::timeout(timeout, request).await {
+                Ok(Ok(())) => Credentials::Proved { are_old_rejected },
                 Ok(Err(error)) => Credentials::Unproved(error.message),
                 Err(_) => {
                     Credentials::Unproved(format!("{} did not respond within {timeout:?}", T::NAME))

@@ -323,7 +323,7 @@ impl Transport for Scripted {
 
     async fn ping(&self, _: Option<&str>) -> Result<(), TransportError> {
         match self.0.lock().refuses_login {
-            true => Err(error(ErrorKind::Configuration)),
+            true => Err(error(ErrorKind::Configuration).with_cause(Cause::AuthenticationFailed)),
             false => Ok(()),
         }
     }
@@ -724,4 +724,17 @@ async fn login_with_untested_permissions_replaces_only_one_that_fails() {
     assert_eq!(while_working, Credentials::Unchanged);
     let while_refused = probe.check_credentials(Some("1"), TIMEOUT).await;
     assert!(matches!(while_refused, Credentials::Proved { .. }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_login_is_replaced_before_the_first_event() {
+    let transport = Scripted::new(Broker {
+        refuses_login: true,
+        ..Broker::reliable()
+    });
+    let (producer, _reports) = transport.open();
+
+    let probe = producer.probe().unwrap();
+    let credentials = probe.check_credentials(None, TIMEOUT).await;
+    assert!(matches!(credentials, Credentials::Proved { .. }));
 }

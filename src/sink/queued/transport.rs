@@ -96,7 +96,7 @@ pub(crate) trait Transport: Sized + Send + Sync + 'static {
     fn ping(&self, destination: Option<&str>) -> impl Request<()>;
 
     /// Returns an unconnected transport with the credentials that their files have now, unless this
-    /// one uses the same, or will read them before it sends again.
+    /// one uses the same. A transport never changes its own: its producer is replaced (rule R10).
     fn with_new_credentials(&self) -> Option<Self> {
         None
     }

@@ -35,7 +35,7 @@ pub(super) struct Client {
 }
 
 struct Attempts {
-    /// The options with the credentials that were last read.
+    /// The options with the certificates that were last read.
     options: RabbitMqOptions,
     /// The index of the host to try first.
     next_host: usize,
@@ -52,7 +52,11 @@ pub(super) enum ExchangeState {
 }
 
 impl Client {
-    pub(super) fn new(options: RabbitMqOptions) -> Self {
+    /// Creates a client with the login that its files have now, which it keeps for life.
+    pub(super) fn new(mut options: RabbitMqOptions) -> Self {
+        if let Some(login) = options.read_login() {
+            options.login = login;
+        }
         Self {
             current: Mutex::default(),
             attempts: tokio::sync::Mutex::new(Attempts {
@@ -67,24 +71,11 @@ impl Client {
         }
     }
 
-    /// Returns a new client if the login has changed since this one opened its connection.
-    ///
-    /// A client without an open connection has no successor, because its next attempt reads the login.
-    /// Replacing it during that attempt would duplicate the events that it has just sent.
+    /// Returns a new client if the login is no longer that of this one.
     pub(super) fn successor(&self) -> Option<Self> {
-        // While this lock is held, an open connection is the one that was made with these options.
-        let attempts = self.attempts.try_lock().ok()?;
-        self.current()?;
-        let options = &attempts.options;
-
-        let login = options.read_login()?;
-        let has_changed = login.user_and_password() != options.login.user_and_password();
-        has_changed.then(|| {
-            Self::new(RabbitMqOptions {
-                login,
-                ..options.clone()
-            })
-        })
+        let successor = Self::new(self.options.clone());
+        let login = successor.options.login.user_and_password();
+        (login != self.options.login.user_and_password()).then_some(successor)
     }
 
     /// Returns the connection if it is open.
@@ -120,7 +111,7 @@ impl Client {
 
     /// Tries the hosts in turn. The one that was used last comes last, because it has failed.
     async fn try_each_host(&self, attempts: &mut Attempts) -> Result<Connection, TransportError> {
-        attempts.options.reload();
+        attempts.options.reload_certificates();
         let options = &attempts.options;
 
         let limit = match options.hosts.len() {

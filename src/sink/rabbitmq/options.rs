@@ -15,7 +15,7 @@ pub(crate) struct RabbitMqOptions {
     pub(crate) virtual_host: String,
     pub(crate) tls: Option<ClientTlsOptions>,
     pub(crate) login: Login,
-    /// A callback that reloads the login from its files, before each connection.
+    /// A callback that reloads the login from its files.
     pub(crate) renewal: Option<Renewal<Login>>,
     /// Likewise for Java's stores and the password of a key. PEM files are always read again.
     pub(crate) tls_renewal: Option<Renewal<ClientTlsOptions>>,
@@ -30,13 +30,9 @@ pub(crate) struct RabbitMqOptions {
 }
 
 impl RabbitMqOptions {
-    /// Reads the login and the certificates again. What cannot be read is kept, because a file can
-    /// be missing while it is replaced, and its previous content may still be valid.
-    pub(crate) fn reload(&mut self) {
-        if let Some(login) = self.read_login() {
-            self.login = login;
-        }
-
+    /// Reads the certificates again. What cannot be read is kept, because a file can be missing
+    /// while it is replaced, and its previous content may still be valid.
+    pub(crate) fn reload_certificates(&mut self) {
         if let (Some(renewal), Some(tls)) = (&self.tls_renewal, &mut self.tls)
             && let Ok(current) = renewal.read(tls)
         {

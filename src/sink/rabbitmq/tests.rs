@@ -127,7 +127,7 @@ async fn each_message_of_a_round_has_its_own_outcome() {
 }
 
 #[tokio::test]
-async fn only_a_connected_client_has_a_successor_for_a_new_login() {
+async fn only_a_successor_has_the_new_login() {
     let password = Arc::new(Mutex::new("first"));
     let stored_password = Arc::clone(&password);
     let renewal = Renewal::new(move |_: &Login| {
@@ -148,5 +148,5 @@ async fn only_a_connected_client_has_a_successor_for_a_new_login() {
     assert!(client.successor().is_some());
 
     client.close_connection().await;
-    assert!(client.successor().is_none());
+    assert!(client.successor().unwrap().successor().is_none());
 }

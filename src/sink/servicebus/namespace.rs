@@ -19,7 +19,6 @@ use fe2o3_amqp_management::error::Error as CbsError;
 use futures_util::FutureExt;
 use openssl::ssl::{SslConnector, SslMethod, SslVersion};
 use openssl::x509::store::X509StoreBuilder;
-use parking_lot::MutexGuard;
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -37,10 +36,6 @@ pub(super) struct NamespaceClient {
     options: ServiceBusOptions,
     amqp_connection: Mutex<Option<AmqpConnection>>,
     is_closed: AtomicBool,
-    /// The current credential, which can be reloaded at runtime.
-    credential: parking_lot::Mutex<ServiceBusCredential>,
-    /// The credential that the service has last accepted, or else the one from the start.
-    accepted: parking_lot::Mutex<ServiceBusCredential>,
 }
 
 struct AmqpConnection {
@@ -99,12 +94,12 @@ impl Link {
 }
 
 impl NamespaceClient {
-    pub(super) fn new(options: ServiceBusOptions) -> Self {
-        let credential = options.read_credential();
-        let credential = credential.unwrap_or_else(|| options.credential.clone());
+    /// Creates a client with the credential that its files have now, which it keeps for life.
+    pub(super) fn new(mut options: ServiceBusOptions) -> Self {
+        if let Some(credential) = options.read_credential() {
+            options.credential = credential;
+        }
         Self {
-            credential: parking_lot::Mutex::new(credential),
-            accepted: parking_lot::Mutex::new(options.credential.clone()),
             options,
             amqp_connection: Mutex::default(),
             is_closed: AtomicBool::new(false),
@@ -113,14 +108,9 @@ impl NamespaceClient {
 
     /// Returns a new client if the policy or the key is no longer that of this one.
     pub(super) fn successor(&self) -> Option<Self> {
-        let credential = self.options.read_credential()?;
-        let has_changed = credential.policy_and_key() != self.credential().policy_and_key();
-        has_changed.then(|| {
-            Self::new(ServiceBusOptions {
-                credential,
-                ..self.options.clone()
-            })
-        })
+        let successor = Self::new(self.options.clone());
+        let credential = successor.options.credential.policy_and_key();
+        (credential != self.options.credential.policy_and_key()).then_some(successor)
     }
 
     /// Returns the request timeout.
@@ -285,9 +275,9 @@ impl NamespaceClient {
         amqp_connection: &mut AmqpConnection,
         entity: &str,
     ) -> Result<SystemTime, TransportError> {
-        let credential = self.credential().clone();
+        let credential = &self.options.credential;
         let address = format!("sb://{}/{entity}", self.options.host);
-        let token = EntityToken::acquire(&credential, &address)
+        let token = EntityToken::acquire(credential, &address)
             .await
             .map_err(|error| {
                 let message = format!(
@@ -306,31 +296,10 @@ impl NamespaceClient {
             result => result.map_err(|error| from_cbs_error(&error, entity)),
         };
 
-        match result {
-            Ok(()) => {
-                self.accepted.lock().clone_from(&credential);
-                Ok(token.renew_at())
-            }
-            Err(error) => {
-                if let ServiceBusCredential::Tokens(tokens) = &credential {
-                    tokens.mark_rejected();
-                } else if let Some(new_credential) = self.options.read_credential() {
-                    // The file can be ahead of the service, which then still accepts the former key.
-                    let is_refused = error.to_problem().cause == Cause::AuthenticationFailed
-                        && new_credential.policy_and_key() == credential.policy_and_key();
-                    *self.credential() = if is_refused {
-                        self.accepted.lock().clone()
-                    } else {
-                        new_credential
-                    };
-                }
-                Err(error)
-            }
+        if let (Err(_), ServiceBusCredential::Tokens(tokens)) = (&result, credential) {
+            tokens.mark_rejected();
         }
-    }
-
-    fn credential(&self) -> MutexGuard<'_, ServiceBusCredential> {
-        self.credential.lock()
+        result.map(|()| token.renew_at())
     }
 
     fn address(&self) -> String {
