@@ -3,6 +3,8 @@
 //! The WAL locates a gap by positions and transaction IDs. A change log has only a time, and leaves
 //! those fields empty.
 
+use std::cmp::min_by_key;
+use std::mem::take;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -54,6 +56,18 @@ impl GapBoundary {
             time: self.time,
             activity: self.activity.clone(),
             ..Self::default()
+        }
+    }
+
+    /// Returns a mark that follows neither of the two.
+    fn earlier(self, other: Self) -> Self {
+        if self.lsn != 0 && other.lsn != 0 {
+            return min_by_key(self, other, |mark| (mark.lsn, mark.time));
+        }
+        // A position says nothing about a mark that has lost its own.
+        match min_by_key(self, other, |mark| (mark.time, mark.lsn)) {
+            mark if mark.lsn == 0 => mark,
+            mark => mark.without_position(),
         }
     }
 
@@ -369,9 +383,7 @@ impl Gap {
             true => other.cause,
             false => format!("{}, and {}", self.cause, other.cause),
         };
-        if other.since.lsn < self.since.lsn {
-            self.since = other.since;
-        }
+        self.since = take(&mut self.since).earlier(other.since);
         self.moved_to = self.moved_to.filter(|_| !self.is_tentative);
         (self.is_tentative, self.is_routine, self.was_read) = (false, false, false);
     }
@@ -390,13 +402,7 @@ impl Gap {
 
         self.until_xid = later.until_xid;
         self.until_time = later.until_time;
-        if (later.since.lsn, later.since.time) < (self.since.lsn, self.since.time) {
-            // A mark that has lost its position sorts first, although its time can be later.
-            self.since = match later.since.time <= self.since.time {
-                true => later.since,
-                false => self.since.without_position(),
-            };
-        }
+        self.since = take(&mut self.since).earlier(later.since);
         match self.tables.is_empty() || later.tables.is_empty() {
             true => self.tables.clear(),
             false => self.set_tables([self.tables.clone(), later.tables].concat()),
@@ -545,6 +551,34 @@ impl Gap {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn joined_gaps_begin_before_both_also_without_a_position() {
+        let mark = |(lsn, time)| GapBoundary {
+            lsn,
+            xid: (lsn != 0).then_some(7),
+            time: Some(time),
+            ..GapBoundary::default()
+        };
+        let gap = |since| Gap {
+            since: mark(since),
+            ..Gap::default()
+        };
+        for (first, second, expected) in [
+            ((400, 1), (500, 2), (400, 1)),
+            ((0, 1), (500, 2), (0, 1)),
+            ((500, 1), (0, 2), (0, 1)),
+            ((0, 1), (0, 2), (0, 1)),
+        ] {
+            for join in [Gap::absorb, Gap::combine] {
+                for (own, other) in [(first, second), (second, first)] {
+                    let mut joined = gap(own);
+                    join(&mut joined, gap(other));
+                    assert_eq!(joined.since, mark(expected), "{own:?} {other:?}");
+                }
+            }
+        }
+    }
 
     #[test]
     fn period_has_the_times_that_were_stored() {
