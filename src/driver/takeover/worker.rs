@@ -227,6 +227,7 @@ impl TableHistory {
             delivered: Vec::new(),
             differences: Vec::new(),
         };
+        let mut ambiguous = Vec::new();
         for (index, (row, outcome)) in sample.rows.into_iter().zip(pairs.outcomes).enumerate() {
             if matches!(outcome, PairingOutcome::Own) {
                 history.own += 1;
@@ -236,15 +237,13 @@ impl TableHistory {
             let delivered = DeliveredRow::new(&row, index < recent_rows, &outcome);
             history.has_older_kinds &= delivered.is_recent || delivered.has_record;
             history.delivered.push(delivered);
-            if let PairingOutcome::Ambiguous(lookalikes) = &outcome {
-                let headers = differences.compare_lookalikes(&row, lookalikes);
-                if lookalikes.is_partial || !headers.is_empty() {
-                    history.unconfirmed_ids.push(row.id.clone());
-                    history.unconfirmed_headers.extend(headers);
+            let record = match outcome {
+                PairingOutcome::Found(record, _) => record,
+                PairingOutcome::Ambiguous(lookalikes) => {
+                    ambiguous.push((row, lookalikes));
+                    continue;
                 }
-            }
-            let PairingOutcome::Found(record, _) = outcome else {
-                continue;
+                _ => continue,
             };
 
             let count = topics.and_then(|topics| topics.get(&record.topic));
@@ -261,6 +260,14 @@ impl TableHistory {
                 value: record.value,
                 headers: record.headers,
             });
+        }
+
+        for (row, lookalikes) in ambiguous {
+            let headers = differences.compare_lookalikes(&row, &lookalikes);
+            if lookalikes.is_partial || !headers.is_empty() {
+                history.unconfirmed_ids.push(row.id);
+                history.unconfirmed_headers.extend(headers);
+            }
         }
         history.differences = differences.into_list();
         history

@@ -185,8 +185,8 @@ impl<'m> Differences<'m> {
 
     /// Returns the headers in which a row's message differs from any record that may be its own.
     ///
-    /// Times and ids that the connector generates are left out. The same option makes them for the
-    /// paired rows, whose records show whether the worker does so too.
+    /// Times and ids that the connector generates are left out if a paired row has them in the same
+    /// header, because its record shows whether the worker generates them too. Add those rows first.
     pub(super) fn compare_lookalikes(
         &self,
         row: &SampledRow,
@@ -209,13 +209,17 @@ impl<'m> Differences<'m> {
             differences.add_headers(message, pair);
         }
 
-        let names = differences
-            .found
-            .into_keys()
-            .filter_map(|aspect| match aspect {
-                Aspect::Header(name) | Aspect::MissingHeader(name) => Some(name),
-                _ => None,
-            });
+        let replaced = differences.replaced.into_keys();
+        let untested = replaced.filter(|aspect| !self.replaced.contains_key(aspect));
+        let names =
+            differences
+                .found
+                .into_keys()
+                .chain(untested)
+                .filter_map(|aspect| match aspect {
+                    Aspect::Header(name) | Aspect::MissingHeader(name) => Some(name),
+                    _ => None,
+                });
         names.collect()
     }
 

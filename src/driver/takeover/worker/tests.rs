@@ -2,12 +2,13 @@
 
 mod mapping;
 
+use super::lookalikes::Lookalikes;
 use super::pairing::Pairing;
 use super::sample::TableSample;
 use super::{Aspect, Differences, OwnedRecord, TableHistory};
 use crate::model::{Column, Relation, RelationId, TableName, TypeOid};
 use crate::relay::sampler::SampledRow;
-use crate::router::MessageOptions;
+use crate::router::{ComputedColumn, Expression, MessageOptions};
 
 const FIRST: &str = "0190a3c4-7b1e-7c55-8d21-5f6e4a3b2c11";
 const SECOND: &str = "7e57d004-2b97-4e7a-b45f-5387367791cd";
@@ -257,6 +258,33 @@ fn headers_of_identical_rows_are_compared_with_all_their_records() {
         };
         assert_eq!(history.unconfirmed_ids, ids, "{headers:?}");
     }
+}
+
+#[test]
+fn generated_header_of_identical_rows_needs_a_paired_row_that_has_it() {
+    let options = MessageOptions {
+        named_headers: vec![("ref".to_owned(), Some("generated".to_owned()))],
+        computed: vec![ComputedColumn {
+            name: "generated".to_owned(),
+            expression: Expression::parse(MessageOptions::VALUE, "{uuid()}").unwrap(),
+        }],
+        ..MessageOptions::default()
+    };
+    let row = SampledRow {
+        id: "1".to_owned(),
+        values: Vec::new(),
+        message: Some(Ok(record(&format!("orders|a|x|ref={FIRST}")))),
+    };
+    let worker = record(&format!("orders|a|x|ref={SECOND}"));
+    let lookalikes = Lookalikes {
+        headers: [worker.headers.clone()].into(),
+        is_partial: false,
+    };
+
+    let mut differences = Differences::new(&options);
+    assert_eq!(differences.compare_lookalikes(&row, &lookalikes), ["ref"]);
+    differences.add(&row, Some(0), &worker);
+    assert!(differences.compare_lookalikes(&row, &lookalikes).is_empty());
 }
 
 #[test]
