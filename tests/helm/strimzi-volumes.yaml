@@ -48,9 +48,12 @@ worker: |
                 persistentVolumeClaim: {claimName: plugins}
               - name: vault
                 csi: {driver: secrets-store.csi.k8s.io, readOnly: true}
+              - name: unused
+                emptyDir: {}
           connectContainer:
             env:
               - {name: REGION, value: north}
+              - {name: PLUGINS, value: /mnt/plugins}
               - {name: OUTBOXD_HTTP_PORT, value: "1"}
             volumeMounts:
               - {name: config, mountPath: /mnt/hosts/}
@@ -59,3 +62,4 @@ worker: |
               - {name: renamed, mountPath: /mnt/renamed/b, subPath: b}
               - {name: plugins, mountPath: /mnt/plugins}
               - {name: vault, mountPath: /mnt/vault}
+              - {name: unused, mountPath: /mnt/v}

@@ -9,7 +9,7 @@ precedence, so that values which supply them in another way keep working.
 {{- $resources := list -}}
 {{- range contains "KafkaConnect" . | ternary (regexSplit `(?m)^---.*$` . -1) list -}}
   {{- $document := fromYaml . -}}
-  {{- range eq (toString $document.kind) "List" | ternary $document.items (list $document) -}}
+  {{- range eq (toString $document.kind) "List" | ternary $document.items (list $document) | default list | compact -}}
     {{- if and (has .kind (list "KafkaConnect" "KafkaConnector")) .spec -}}
       {{- $resources = append $resources . -}}
     {{- end -}}
@@ -68,6 +68,7 @@ precedence, so that values which supply them in another way keep working.
   {{- range concat (($spec.externalConfiguration).env | default list) ((($spec.template).connectContainer).env | default list) -}}
     {{- if not (or (has .name $names) (hasPrefix "OUTBOXD_" .name)) -}}
       {{- range pick (.valueFrom | default dict) "secretKeyRef" "configMapKeyRef" }}{{ $_ := set . "optional" true }}{{ end -}}
+      {{- $_ := unset ((.valueFrom).resourceFieldRef | default dict) "containerName" -}}
       {{- $names = append $names .name -}}
       {{- $variables = append $variables . -}}
     {{- end -}}
@@ -99,8 +100,9 @@ precedence, so that values which supply them in another way keep working.
 
 {{- $wanted := list -}}
 {{- range $mount := $mounts -}}
-  {{- /* Any other volume could keep the pod from starting, such as a claim that Connect holds. */ -}}
-  {{- $isWanted := or .source.secret .source.configMap (contains .mountPath $options) -}}
+  {{- /* Any other volume could keep the pod from starting, above all a claim that Connect holds. */ -}}
+  {{- $isNamed := regexMatch (printf `%s([^\w.-]|$)` (regexQuoteMeta .mountPath)) $options -}}
+  {{- $isWanted := or .source.secret .source.configMap (and $isNamed (not .source.persistentVolumeClaim)) -}}
   {{- range $.Values.extraVolumeMounts -}}
     {{- $own := printf "%s/" (clean .mountPath) -}}
     {{- $other := printf "%s/" $mount.mountPath -}}

@@ -85,8 +85,9 @@ fn secrets_volumes_and_variables_of_the_resource_reach_the_pod() {
         Some(json!({"configMap": {"name": "hosts", "optional": true}}))
     );
 
-    // An option names the first path, and none names the second.
+    // An option names the first path, and none names the second. The third is a claim.
     assert!(volume_at(&release, "/mnt/vault").is_some());
+    assert_eq!(volume_at(&release, "/mnt/v"), None);
     assert_eq!(volume_at(&release, "/mnt/plugins"), None);
 
     // Kubernetes would not update these two files if they kept their subPath.
