@@ -73,6 +73,7 @@ fn check_known_option(
     let key = &raw.display_key(key);
     let is_set = !entry.text().trim().is_empty();
     let is_non_default = is_set && !option.is_default(entry.text());
+    let is_rejected = report.find_problem(entry.origin(), key).is_some();
     let status = match effect {
         Effect::Status(status) => status,
         Effect::Ignored {
@@ -80,7 +81,6 @@ fn check_known_option(
             remedy,
             warns_at_default,
         } => {
-            let is_rejected = report.find_problem(entry.origin(), key).is_some();
             if !is_rejected && (is_non_default || (is_set && warns_at_default)) {
                 let message = format!("has no effect because {reason}");
                 report.warning(entry.origin(), key, message, remedy);
@@ -90,7 +90,7 @@ fn check_known_option(
     };
     match status {
         Status::Honoured | Status::Better(_) | Status::NoEffect(_) => {}
-        Status::Overruled(reason) if is_non_default => {
+        Status::Overruled(reason) if is_non_default && !is_rejected => {
             report.warning(
                 entry.origin(),
                 key,

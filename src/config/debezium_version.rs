@@ -1,6 +1,7 @@
 //! Determines the version of Debezium that a connector replaces.
 
 use super::reader::ConfigReader;
+use super::transforms::is_router_optional;
 use crate::model::DebeziumVersion;
 
 /// Returns the version whose records are sent. An invalid value is reported elsewhere.
@@ -18,11 +19,12 @@ fn find(reader: &ConfigReader<'_>) -> Option<DebeziumVersion> {
         return text.parse().ok();
     }
 
-    // Only the option changes the records of a connector with the event router.
+    // Only the option changes the records of a connector with the event router, or with outboxd's own mapping.
     let listed = reader.text("transforms").unwrap_or_default().split(',');
     let mut classes = listed
         .filter_map(|alias| reader.configured_value(&format!("transforms.{}.type", alias.trim())));
-    let has_router = classes.any(|class| class.ends_with("EventRouter"));
+    let has_router =
+        is_router_optional(reader) || classes.any(|class| class.ends_with("EventRouter"));
     (has_version_1_names(reader) && !has_router).then_some(DebeziumVersion::OLDEST)
 }
 

@@ -264,7 +264,7 @@ const FRAMEWORKS: &[Framework] = &[
             (MessageOptions::HEADERS, "<payload>->metadata", ""),
         ],
         tested_with: Some("PostgreSQL and Kafka"),
-        caveat: Some(
+        warning: Some(
             "The file replaces its forwarder, and fits only the table that the forwarder reads.",
         ),
         ..framework("Watermill", "watermill", "offset uuid payload")

@@ -178,7 +178,7 @@ impl Finding {
 /// The single-line form for logs and errors. `check` uses a different format.
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.what.trim_end_matches('.'))?;
+        f.write_str(self.what.trim_end_matches(['.', ':']))?;
         match &self.mend {
             None => Ok(()),
             Some(Fix::Sql(sql)) => write!(f, "; to fix it: {}", to_single_line(sql)),

@@ -25,15 +25,7 @@ const SELECTING_OPTIONS: [&str; 5] = [
 ];
 
 /// The words in the names of the options that protect a connection.
-const PROTECTING_WORDS: [&str; 7] = [
-    "ssl",
-    "sasl",
-    "tls",
-    "security",
-    "encrypt",
-    "trust",
-    "certificate",
-];
+const PROTECTING_WORDS: [&str; 6] = ["ssl", "sasl", "tls", "security", "encrypt", "certificate"];
 
 /// A key that has no effect as it is written.
 pub(super) struct SuspectKey<'a> {
@@ -64,11 +56,13 @@ impl SuspectKey<'_> {
         let invisible = describe_invisible(self.key).map(|(cause, fix)| format!("{cause}; {fix}"));
 
         let option = self.find_option(intended);
-        let option = option.filter(|option| has_effect(raw, option, intended));
+        let option =
+            option.filter(|it| it.section == Section::Own || has_effect(raw, it, intended));
         let is_important = option.is_some_and(|option| self.is_important(option));
+        let is_fatal = is_important && !option.is_some_and(|option| self.must_start_with(option));
         // A refused file shows no warnings, and this one would explain why it is refused.
         let is_missing = report.find_problem(raw.connector(), &raw.display_key(intended));
-        let is_refused = is_missing.is_some() || is_important && !self.must_start_with(intended);
+        let is_refused = is_fatal || is_missing.is_some();
 
         let remedy = invisible.unwrap_or_else(|| {
             if is_refused || is_important || option.is_none() {
@@ -76,7 +70,7 @@ impl SuspectKey<'_> {
             } else if raw.get(intended).is_some() {
                 format!("{REMOVE_OPTION}; {spelt} is set already")
             } else {
-                format!("{REMOVE_OPTION}; the similar {spelt} would change what the connector does")
+                format!("did you mean {spelt}? If the connector has run without it, {REMOVE_OPTION} instead")
             }
         });
         if is_refused {
@@ -119,20 +113,21 @@ impl SuspectKey<'_> {
             || is_selecting && self.raw.get(intended.key).is_none()
     }
 
-    /// Returns whether a connector may be running with this key, in Kafka Connect or in an earlier
-    /// release. It must not stop when this one takes over.
-    fn must_start_with(&self, intended: &str) -> bool {
-        const ACCEPTED_IN_FILES: [&str; 5] = [
+    /// Returns whether a connector may be running correctly with this key, in Kafka Connect or in an
+    /// earlier release. It must not stop when this one takes over.
+    fn must_start_with(&self, intended: &OptionRow) -> bool {
+        const RELEASED_SPELLINGS: [&str; 5] = [
             "slot.names",
             "publication.names",
             "tables.include.list",
             "tables.exclude.list",
-            "database.truststore",
+            "database.ssl_mode",
         ];
-        self.entry.is_submitted
-            || intended == "database.sslmode"
-            || self.key.starts_with("snapshot.")
-            || ACCEPTED_IN_FILES.contains(&self.key) && !self.entry.origin().is_argument()
+        let is_default_snapshot = intended.key == SNAPSHOT_MODE
+            && self.key.starts_with("snapshot.")
+            && intended.is_default(self.entry.text());
+
+        self.entry.is_submitted || is_default_snapshot || RELEASED_SPELLINGS.contains(&self.key)
     }
 }
 

@@ -22,10 +22,6 @@ const TIME_ZONE: Status = Overruled(
 );
 
 // Earlier releases accepted these options for any database without a warning.
-const OTHER_TLS_MODE: &[SourceOverride] = &[SourceOverride::status(
-    ALL,
-    NoEffect("this option applies to the MySQL connector; PostgreSQL uses database.sslmode"),
-)];
 const ONE_DATABASE: &[SourceOverride] = &[SourceOverride::status(
     ALL,
     NoEffect("only the database specified by database.dbname is read"),
@@ -34,7 +30,7 @@ const ONE_DATABASE: &[SourceOverride] = &[SourceOverride::status(
 #[rustfmt::skip] // Keep one row per line, so that the list reads as a table.
 pub(super) const ROWS: &[OptionRow] = &[
     // The connection.
-    connector("database.ssl.mode", "preferred", MYSQL, Honoured, "Determines whether connections to MySQL use TLS: disabled, preferred, required, verify_ca (which verifies the certificate's chain) or verify_identity (which also verifies the host name).").with_exceptions(OTHER_TLS_MODE),
+    connector("database.ssl.mode", "preferred", MYSQL, Honoured, "Determines whether connections to MySQL use TLS: disabled, preferred, required, verify_ca (which verifies the certificate's chain) or verify_identity (which also verifies the host name)."),
     connector("database.ssl.truststore", "", MYSQL, Honoured, "JKS, PKCS#12 or PEM file with the CAs to trust instead of the system's, for verify_ca and verify_identity."),
     connector("database.ssl.truststore.password", "", MYSQL, Honoured, "Password of the trust store."),
     connector("database.ssl.keystore", "", MYSQL, Honoured, "JKS, PKCS#12 or PEM file with the client's certificate and key. A key in a PEM file must not be encrypted."),

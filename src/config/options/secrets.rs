@@ -24,7 +24,9 @@ pub(in crate::config) fn is_secret(key: &str) -> bool {
         "connection.uri",
     ];
     let key = key.to_ascii_lowercase();
+    let is_misspelt = |word| strsim::osa_distance(word, "password") <= 2;
     SECRET_MARKERS.iter().any(|marker| key.contains(marker))
+        || key.split(['.', '_']).any(is_misspelt)
 }
 
 /// Returns whether an environment variable's name suggests that it holds a secret.
@@ -54,6 +56,7 @@ mod tests {
     fn detects_secrets_by_key_name() {
         for key in [
             "database.password",
+            "database.pasword",
             "producer.sasl.jaas.config",
             "ssl.key.pem",
             "x.SECRET",

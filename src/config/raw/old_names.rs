@@ -9,7 +9,7 @@ use super::RawConfig;
 use crate::config::options::names::MODE;
 use crate::config::options::{OPTIONS, Status};
 use crate::config::report::ConfigReport;
-use crate::model::{ConnectorClass, SourceKind};
+use crate::model::{ConnectorClass, DebeziumVersion, SourceKind};
 
 const TOPIC_PREFIX_KEY: &str = "topic.prefix";
 const LEGACY_TOPIC_PREFIX_KEY: &str = "database.server.name";
@@ -58,7 +58,15 @@ pub(super) fn apply_debezium_aliases(raw: &mut RawConfig, report: &mut ConfigRep
             let message = format!(
                 "this option was renamed to {name} in Debezium 2 and is treated as an alias"
             );
-            report.warning(&origin, &display_key, message, format!("use {name}"));
+            let remedy = match name {
+                TOPIC_PREFIX_KEY => format!(
+                    "use {name}; without the event router, also set {}={}, which the old name implies",
+                    DebeziumVersion::OPTION,
+                    DebeziumVersion::OLDEST
+                ),
+                _ => format!("use {name}"),
+            };
+            report.warning(&origin, &display_key, message, remedy);
         }
     }
 }

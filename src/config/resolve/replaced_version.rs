@@ -72,6 +72,8 @@ pub(super) fn ask(
                 "specify the version that outboxd replaces, or for new consumers set {VERSION}={DEFAULT}"
             )
         };
+        // An option that makes no difference may be a leftover.
+        let evidence = evidence.filter(|it| !matches!(it, Evidence::LegacyOption(_)));
         reader.warning(VERSION, message, evidence.map_or_else(ask, Evidence::fix));
     }
     None
@@ -104,7 +106,9 @@ enum Evidence {
 
 impl Evidence {
     fn find(reader: &ConfigReader<'_>, unwrap_aliases: &[&str]) -> Option<Self> {
-        if let Some(version) = runtime::image_version(reader) {
+        let plugin = reader.raw().container().get("debezium");
+        let plugin = plugin.and_then(|version| version.parse().ok());
+        if let Some(version) = plugin.or_else(|| runtime::image_version(reader)) {
             return Some(Self::Image(version));
         }
         if debezium_version::has_version_1_names(reader) {

@@ -43,6 +43,10 @@ fn old_heartbeat_prefix_is_kept_with_a_warning() {
         &ConfigFixture::minimal(&version_1).warnings(),
         "treated as an alias",
     );
+    assert_one(
+        &ConfigFixture::minimal(&version_1[2..]).warnings(),
+        "outboxd.debezium.version",
+    );
 }
 
 #[test]

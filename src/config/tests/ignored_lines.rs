@@ -43,7 +43,7 @@ fn warning_does_not_advise_enabling_an_option_that_never_applied() {
     assert!(!fixture.config_ignoring_warnings().source.drop_on_stop);
     assert_warning(
         &fixture,
-        "remove this option; the similar slot.drop.on.stop",
+        "slot.drop.on.stop? If the connector has run without it, remove this option",
     );
 }
 
@@ -58,7 +58,7 @@ fn misspelling_is_a_warning_in_a_worker_file_and_for_debezium_server() {
     }
     let server = ConfigFixture::new_key("application.properties", &text)
         .variable("DEBEZIUM_SOURCE_SLOT_DROP_ON_STPO", "true");
-    assert_warning(&server, "the similar");
+    assert_warning(&server, "has run without it");
 }
 
 #[test]
@@ -69,6 +69,7 @@ fn misspelt_option_that_selects_events_is_refused_unless_it_is_set_too() {
         ("debezium.source.slot.name", "slot.name", "a"),
         ("publication_name", "publication.name", "a"),
         ("snapshot_mode", "snapshot.mode", "no_data"),
+        ("snapshot.mdoe", "snapshot.mode", "no_data"),
         ("tabel.include.list", "table.include.list", "a.b"),
         ("table.exclude.lsit", "table.exclude.list", "a.b"),
     ] {
@@ -87,6 +88,8 @@ fn own_option_and_one_that_protects_a_connection_must_be_exact() {
     for (source, intended) in [
         (PostgresLog, "outboxd.http.port"),
         (PostgresLog, "producer.override.security.protocol"),
+        (PostgresLog, "outboxd.poll.interval.ms"),
+        (PostgresLog, "database.sslmode"),
         (PostgresLog, "database.sslrootcert"),
         (MySqlBinlog, "database.ssl.mode"),
         (SqlServerCdc, "database.encrypt"),
@@ -116,7 +119,7 @@ fn misspelling_that_earlier_releases_accept_still_starts() {
         ("publication.names", "publication.name"),
         ("database.ssl_mode", "database.sslmode"),
     ] {
-        let fixture = ConfigFixture::minimal(&[(key, "x")]);
+        let fixture = ConfigFixture::minimal(&[(key, "initial")]);
         assert_warning(&fixture, &format!("did you mean {intended}?"));
     }
 }

@@ -216,7 +216,7 @@ fn mysql_option_does_not_stop_another_connector() {
     let fixture = connector(PostgresLog, &[("connect.timeuot.ms", "1")]);
     assert_eq!(warned_keys(&fixture), ["connect.timeuot.ms"]);
     let fixture = connector(PostgresLog, &[("database.ssl.mode", "require")]);
-    assert_eq!(warned_keys(&fixture), [""; 0]);
+    assert_eq!(warned_keys(&fixture), ["database.ssl.mode"]);
 }
 
 #[test]

@@ -243,6 +243,24 @@ fn changed_deletes_are_recognised_from_the_image_or_an_option() {
         }
     }
 
+    let resource = "apiVersion: kafka.strimzi.io/v1beta2
+kind: KafkaConnect
+spec: {bootstrapServers: 'k:1'}
+status:
+  connectorPlugins:
+    - {class: org.example.Other, version: 3.9.0}
+    - {class: io.debezium.connector.postgresql.PostgresConnector, version: 2.5.4.Final}
+";
+    let config = flat(&[]).worker(resource).config_ignoring_warnings();
+    assert!(
+        config
+            .changed_deletes
+            .as_ref()
+            .unwrap()
+            .remedy
+            .contains("2.5")
+    );
+
     for fixture in [envelope(&[]), ConfigFixture::minimal(&[])] {
         let config = with_image(fixture, "2.7").config_ignoring_warnings();
         assert_eq!(config.changed_deletes, None);
@@ -282,7 +300,7 @@ fn version_is_asked_for_only_where_it_matters() {
     );
 
     let own_mapping = envelope(&old_names).set("outboxd.message.topic=orders");
-    assert!(version(own_mapping).has_run_id());
+    assert_eq!(version(own_mapping), DebeziumVersion::DEFAULT);
     assert!(!version(envelope(&[(VERSION, "3.3")])).has_run_id());
 }
 

@@ -113,6 +113,7 @@ pub(super) fn read_worker(resource: &YamlNode) -> Document {
     if let Some(kind) = spec.at(&["tracing", "type"]).and_then(YamlNode::text) {
         properties.push(fact("tracing", kind, spec.line));
     }
+    properties.extend(read_debezium_version(resource));
     let (security_properties, warning) = security::read(spec);
     properties.extend(security_properties);
     let name = resource.at(&["metadata", "name"]).and_then(YamlNode::text);
@@ -125,4 +126,16 @@ pub(super) fn read_worker(resource: &YamlNode) -> Document {
         ..WorkerCandidate::default()
     });
     document
+}
+
+/// Returns the version of Debezium's connector for PostgreSQL that the operator has found in the image.
+fn read_debezium_version(resource: &YamlNode) -> Option<RawProperty> {
+    const CLASS: &str = "io.debezium.connector.postgresql.PostgresConnector";
+    let mut plugins = resource.at(&["status", "connectorPlugins"])?.items().iter();
+    let plugin = plugins.find(|it| it.get("class").and_then(YamlNode::text) == Some(CLASS))?;
+    Some(fact(
+        "debezium",
+        plugin.get("version")?.text()?,
+        plugin.line,
+    ))
 }
