@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use tokio::runtime::Handle;
 
-use super::Transport;
 use super::health::BrokerState;
+use super::{Transport, TransportError};
 use crate::model::{Cause, Problem};
 use crate::sink::{Credentials, Silence, SinkProbe};
 
@@ -82,14 +82,16 @@ impl<T: Transport> SinkProbe for QueuedProbe<T> {
             return Credentials::Unchanged;
         };
 
-        // A broker may test a credential only for a destination.
-        let destination = self.health.any_healthy_destination();
-        let destination = destination.or(topic.map(str::to_owned));
-
+        let reachability = self.check_reachable(timeout).await;
+        let record_error = topic.and_then(|topic| self.health.error(topic));
+        let mut problems = reachability.as_ref().err().into_iter().chain(&record_error);
+        let is_login_refused = problems.any(|it| it.cause == Cause::AuthenticationFailed);
         // Whatever the error of a record, the other keys must not wait until this producer has finished.
-        let is_refused = |problem: Problem| problem.cause == Cause::AuthenticationFailed;
-        let are_old_rejected = topic.is_some_and(|topic| self.health.error(topic).is_some())
-            || self.check_reachable(timeout).await.is_err_and(is_refused);
+        let are_old_rejected = is_login_refused || record_error.is_some();
+
+        // A broker may test a credential only for a destination.
+        let destination = topic.map(str::to_owned);
+        let destination = destination.or_else(|| self.health.any_healthy_destination());
 
         // A working login is not given up for one whose permissions cannot be tested.
         let can_test_permissions = T::HAS_AUTHORISED_LINKS && destination.is_some();
@@ -106,6 +108,10 @@ impl<T: Transport> SinkProbe for QueuedProbe<T> {
             });
             let credentials = match tokio::time::timeout(timeout, request).await {
                 Ok(Ok(())) => Credentials::Proved { are_old_rejected },
+                // Any login is better than a refused one, and the destination may be gone.
+                Ok(Err(error)) if is_login_refused && has_logged_in(&error) => {
+                    Credentials::Proved { are_old_rejected }
+                }
                 Ok(Err(error)) => Credentials::Unproved(error.message),
                 Err(_) => {
                     Credentials::Unproved(format!("{} did not respond within {timeout:?}", T::NAME))
@@ -116,4 +122,8 @@ impl<T: Transport> SinkProbe for QueuedProbe<T> {
         });
         trial.await.unwrap_or(Credentials::Unchanged)
     }
+}
+
+fn has_logged_in(error: &TransportError) -> bool {
+    error.kind.is_response() && error.to_problem().cause != Cause::AuthenticationFailed
 }

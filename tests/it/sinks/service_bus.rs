@@ -305,6 +305,10 @@ async fn rotated_key_and_policy_are_used() {
     let id = database.insert_event("CLM-1", "{}").await;
     outboxd.wait_for_cause("authentication_failed").await;
 
+    // This key is valid, but its policy may not send.
+    store("old;SharedAccessKey=first");
+    outboxd.wait_for_cause("destination_unavailable").await;
+
     store("new;SharedAccessKey=second");
     database.wait_for_confirmed_lsn().await;
     let accepted = bus.accepted().into_iter().map(|message| message.id);
