@@ -3,7 +3,6 @@
 //! The WAL locates a gap by positions and transaction IDs. A change log has only a time, and leaves
 //! those fields empty.
 
-use std::cmp::min_by_key;
 use std::mem::take;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -61,13 +60,18 @@ impl GapBoundary {
 
     /// Returns a mark that follows neither of the two.
     fn earlier(self, other: Self) -> Self {
-        if self.lsn != 0 && other.lsn != 0 {
-            return min_by_key(self, other, |mark| (mark.lsn, mark.time));
-        }
-        // A position says nothing about a mark that has lost its own.
-        match min_by_key(self, other, |mark| (mark.time, mark.lsn)) {
-            mark if mark.lsn == 0 => mark,
-            mark => mark.without_position(),
+        let mut marks = [self, other];
+        marks.sort_by_key(|mark| (mark.time, mark.lsn));
+        let [first, second] = marks;
+
+        // Positions and transaction IDs count only if they agree with the times.
+        let has_earlier_xid = second
+            .xid
+            .map_or(first.xid.is_none(), |xid| first.may_precede(xid));
+        if first.lsn <= second.lsn && has_earlier_xid {
+            first
+        } else {
+            first.without_position()
         }
     }
 
@@ -568,6 +572,7 @@ mod tests {
             ((400, 1), (500, 2), (400, 1)),
             ((0, 1), (500, 2), (0, 1)),
             ((500, 1), (0, 2), (0, 1)),
+            ((500, 1), (300, 2), (0, 1)),
             ((0, 1), (0, 2), (0, 1)),
         ] {
             for join in [Gap::absorb, Gap::combine] {
