@@ -6,6 +6,21 @@
 //! Any other query only feeds a finding, a metric or a short cut. Its result goes through
 //! [`Advisory`], so that a server which refuses it cannot stop delivery. It must not run in a
 //! transaction with other work, because its error can abort that transaction.
+//!
+//! Every source needs its session settings, the outboxes and their columns, the claims and the
+//! search for other connectors, and the events. The other queries that protect data are:
+//!
+//! - WAL: the replication settings, the slot, the publication, row security, the stored state, the
+//!   search for gaps, and the snapshot.
+//! - Binlog: the server's binlog settings, files, identity and uptime, the position, the snapshot,
+//!   and with `log_replica_updates=OFF` the replica status.
+//! - Change tables: the capture instances, the newest commit and commit times, masks, encryption,
+//!   row security, and the position.
+//! - Polled tables: keys, row security, the check for migrations, the validation of the configured
+//!   SQL, the keys of dead rows, marks, and a time zone that a column depends on. MySQL adds
+//!   whether the server is writable, and SQL Server masks, encryption and the search for locked
+//!   rows.
+//! - Cosmos DB: the container's settings and ranges, the sample of events, and marks.
 
 use std::fmt::Display;
 

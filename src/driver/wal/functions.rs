@@ -1,6 +1,10 @@
 //! Reports the built-in functions that a connector calls, and that its role may not execute.
 //!
 //! Only `check` asks. `run` lets the server decide, so that this list cannot stop a connector.
+//!
+//! Two functions are not listed. Without `pg_backend_pid` no command can connect, and the server's
+//! error names it. Without `pg_postmaster_start_time`, a gap's start is less precise, and no audit
+//! can prove that a kill or a change of the publication has lost nothing.
 
 use postgres_protocol::escape::escape_identifier;
 

@@ -7,6 +7,11 @@
 //!
 //! Without the router, a record proves a row if it is the insert of that table and primary key. Cleanup
 //! compares all columns too, and so does a dead letter's checksum.
+//!
+//! The columns are also compared if the key can be ambiguous: the transforms make a delete look
+//! like an insert, or the id is no UUID and either the audit is a gap's, or tables share a topic
+//! without being named in their records. The dead letter of an update or a delete proves no row
+//! that can be sent.
 
 use std::borrow::Cow;
 use std::hash::{BuildHasher, Hash};

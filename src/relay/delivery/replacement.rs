@@ -7,6 +7,9 @@
 //!
 //! The rule does not ask why a client is stuck. librdkafka, for example, ignores the leaders of a
 //! topic that was created again (issue 4898), and can forget all of its brokers (issue 5301).
+//!
+//! A producer's connections are closed before the next one resends its events. A request that has
+//! left the process can still arrive later, unless exactly-once delivery has fenced that producer.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -3,6 +3,18 @@
 //! A source only describes them. The shared layer stores a gap for each before the position passes it
 //! (rule R8). It stops at an [`Obstacle`] until an operator runs `outboxd skip --transaction --position
 //! PLACE`, and continues past a [`Suspicion`].
+//!
+//! A suspicion is *routine* if a harmless incident leaves the same evidence, and then warns only if
+//! a row has no record. On MySQL, these are routine:
+//!
+//! - A crash, unless the GTIDs show unread transactions.
+//! - A position that is found only by its GTIDs, as after a failover or the expiry of empty files,
+//!   unless the server lacks transactions that were read.
+//! - An offset of Debezium's that cannot be verified, as when it stopped between two transactions.
+//! - The rename to an outbox of a table whose creation was read, and that has had no write since.
+//! - A write in statement format to pt-table-checksum's table, or one that uses no outbox's
+//!   database. Any other can add events through a trigger, which only an account that may change it
+//!   can see.
 
 use super::SourcePosition;
 use crate::model::finding::Finding;

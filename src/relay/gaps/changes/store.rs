@@ -3,6 +3,9 @@
 //! The topic cannot compare a value before it replaces it, so two writers could erase each other's
 //! change. Only the holder of the claim therefore writes the ledger. A command adds the gap that it
 //! closes to a second record, and if that write is erased, the gap merely stays open.
+//!
+//! In the topic, the keys name `outboxd gaps of NAME` and `outboxd closed of NAME`. A third record,
+//! `outboxd name of DIGEST`, lets a renamed connector find them.
 
 use std::future::ready;
 

@@ -3,6 +3,11 @@
 //! Rows do not show the transaction that wrote them, so a gap's rows are selected by their creation
 //! time, and the older ones are checked before it closes. Whether any row has been deleted is known
 //! only if the server keeps a record of that.
+//!
+//! After a known loss, or for an outbox that was not being read, a row without a record is missing.
+//! After an incident that may have lost nothing, it is missing only if its time is in the period in
+//! every time zone, and is otherwise of unknown age. A gap also stays unknown if the table lists or
+//! the routing have changed since it opened.
 
 use std::collections::HashSet;
 use std::future::pending;

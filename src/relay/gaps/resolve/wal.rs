@@ -5,6 +5,20 @@
 //!   can tell yet.
 //! - `sample` selects those that fit the limits of an automatic audit.
 //! - `forecast` and `older_rows` report what a start will miss.
+//!
+//! An audit waits until the gap's writers have ended, and for their statistics. Before it closes
+//! the gap, it also waits until every other session has been idle, because only then does a session
+//! report its deletions. The result stays unknown if a table is empty, if deleted rows cannot be
+//! shown to be older than the gap, if `track_counts` is off, on PostgreSQL 14, whose idle sessions
+//! can withhold their statistics, or if a moved slot may have skipped logical decoding messages.
+//!
+//! A server that was restarted during the gap may be a restored copy, which reuses transaction IDs,
+//! so the rows are then selected by their times. The audit after a kill or a change of the
+//! publication still uses the IDs, but leaves the period unverified.
+//!
+//! A gap also closes once Debezium's offset has reached the slot's position. If the topics cannot
+//! be read, the rows are compared with the events that this process has streamed, unless any was
+//! updated.
 
 mod audit;
 mod forecast;

@@ -2,6 +2,9 @@
 //!
 //! That looks like a first start, except for the offset that a worker or exactly-once delivery has left
 //! in Kafka. The offset outlives the database, so it only opens a gap, and never moves the slot.
+//!
+//! An offset that names another database or slot is ignored. Only the offset that `adopt` prints
+//! for a return to Debezium counts as Debezium's.
 
 use super::Gaps;
 use crate::config::PostgresSettings;

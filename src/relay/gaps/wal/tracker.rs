@@ -3,6 +3,27 @@
 //! `slot`, `publication` and `outboxes` each compare one part of an observation with what is known,
 //! and apply the result. `interruption` remembers what only an inspection could see. A *mark* is a point
 //! in time before which every event is accounted for.
+//!
+//! The slot and the catalog are observed at every connection and every 10 s. These open a gap:
+//!
+//! - The slot was recreated, or advanced while no instance was known to be reading it.
+//! - A standby was promoted before the relay had caught up from a held position or a converted
+//!   slot. A standby never moves its copy of a slot back, so that copy can be ahead.
+//! - A failover lost WAL, and the slot is past the fork. After a kill, that is only audited.
+//! - An outbox was found unpublished or UNLOGGED, or has left the publication unobserved. The start
+//!   of the gap is unknown if the connector had not streamed yet.
+//! - The holding slot or its publication was lost, or a snapshot was abandoned.
+//! - The publication stopped publishing updates or deletes that were being sent. If no check saw
+//!   that, the period is only unverified.
+//!
+//! A kill, an announced upgrade and any other change of the publication are audited, and open a gap
+//! only if events are missing. A kill raises no alert by itself, because a slot that was advanced
+//! afterwards looks like one whose reader has passed delivered or rolled-back transactions. A slot
+//! that is behind the stored position raises none either, because a crash of the server takes it
+//! back too.
+//!
+//! A stop that could not store its final position counts as a kill. So does one that follows a race
+//! with another replica for the slot, if nothing was confirmed yet.
 
 mod checkpoint;
 mod interruption;

@@ -1,4 +1,13 @@
 //! The time zones of a polled table's timestamp columns that store none.
+//!
+//! A column's zone is the first of these that applies:
+//!
+//! - `outboxd.poll.time.zone`.
+//! - The zone that the mark names when it assigns the column.
+//! - UTC, if the column's name contains `utc`.
+//! - The zone that its default names, or the database's for a default such as `now()`.
+//! - The zone that names and defaults give the other timestamp columns, if they agree.
+//! - UTC.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};

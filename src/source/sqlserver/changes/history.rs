@@ -1,4 +1,8 @@
 //! What an audit needs to know about an outbox table: its size, and whether rows were deleted.
+//!
+//! Deletions are ruled out only if the newest 100,000 changes have none and, unless the outbox is
+//! new, reach back to two hours before the gap. The capture job must be at most six minutes behind,
+//! and the table not partitioned, because removing a partition is not captured.
 
 use super::{CaptureInstance, CaptureProgress, ChangeLog};
 use crate::model::TableName;

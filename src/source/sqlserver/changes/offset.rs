@@ -4,6 +4,9 @@
 //! lists the tables whose changes have been read, which is all that earlier releases know, and
 //! `outboxd_position` has the rest of the position. Both are text, because Kafka Connect accepts only
 //! scalar fields.
+//!
+//! Debezium's key has the server's spelling of the database. If `database.names` differs from it in
+//! case, the offset is stored under both spellings.
 
 use serde_json::{Value, json};
 

@@ -4,6 +4,8 @@
 //! writes the *state*. Everybody else writes an *amendment*, which counts only while the state that it
 //! was made from is the latest. After that, only its [`Decisions`] apply, so it cannot erase a gap.
 //! If a late write of a former reader replaces the state, the current reader notices that and repairs it.
+//!
+//! The keys name `outboxd state of SLOT` and `outboxd amendment of SLOT`.
 
 mod search;
 
