@@ -4,9 +4,6 @@ const PAGE: &str = include_str!("../../docs/reference/guarantees.md");
 const LOG_SUITE: &str = include_str!("../it/guarantee.rs");
 const POLLED_SUITE: &str = include_str!("../it/guarantee/polled.rs");
 
-/// The outcome for a source that cannot have the case.
-const DOES_NOT_APPLY: &str = "Does not apply";
-
 /// The manual's name for each source, and the suite's names for it.
 const SOURCES: &[(&str, &[&str])] = &[
     ("WAL", &["wal"]),
@@ -136,8 +133,8 @@ struct Case {
 /// A situation in the manual's tables, which has a line for each of its outcomes.
 struct Row {
     situation: &'static str,
-    /// The name of each source, with its outcome.
-    outcomes: Vec<(&'static str, &'static str)>,
+    /// The names of the sources that have an outcome.
+    sources: Vec<&'static str>,
 }
 
 impl Row {
@@ -148,11 +145,9 @@ impl Row {
             .map_or(&[], |(_, scenarios)| scenarios)
     }
 
-    fn outcome(&self, source: &str) -> &'static str {
-        let mut outcomes = self.outcomes.iter();
-        let found = outcomes.find(|(name, _)| name.eq_ignore_ascii_case(source));
-        let (_, outcome) = found.unwrap_or_else(|| panic!("{} lacks {source}", self.situation));
-        outcome
+    fn lists(&self, source: &str) -> bool {
+        let mut names = self.sources.iter();
+        names.any(|name| name.eq_ignore_ascii_case(source))
     }
 }
 
@@ -203,12 +198,11 @@ fn read_rows() -> Vec<Row> {
             if !situation.is_empty() {
                 rows.push(Row {
                     situation,
-                    outcomes: Vec::new(),
+                    sources: Vec::new(),
                 });
             }
             let row = rows.last_mut().expect("a table starts with a situation");
-            let outcomes = sources.split(", ").map(|source| (source, outcome));
-            row.outcomes.extend(outcomes);
+            row.sources.extend(sources.split(", "));
         }
     }
     rows
@@ -251,16 +245,26 @@ fn every_listed_scenario_is_in_the_suite() {
     }
 }
 
-/// A row does not apply to a source if it has scenarios for that source, and none of them runs.
 #[test]
-fn cell_does_not_apply_exactly_if_the_suite_says_so() {
+fn rows_list_known_sources_once() {
+    for row in read_rows() {
+        let known = SOURCES.iter().filter(|(name, _)| row.lists(name)).count();
+        assert_eq!(row.sources.len(), known, "{}", row.situation);
+
+        // Only the suite can show that a source may be left out.
+        if row.scenarios().is_empty() {
+            assert_eq!(known, SOURCES.len(), "{}", row.situation);
+        }
+    }
+}
+
+/// A row that has scenarios for a source lists that source exactly if one of them runs.
+#[test]
+fn source_has_an_outcome_exactly_if_the_suite_runs_it() {
     let cases = read_cases();
 
     for row in read_rows() {
-        assert_eq!(row.outcomes.len(), SOURCES.len(), "{}", row.situation);
-
         for (name, sources) in SOURCES {
-            let outcome = row.outcome(name);
             for source in *sources {
                 let relevant: Vec<&Case> = cases
                     .iter()
@@ -268,13 +272,14 @@ fn cell_does_not_apply_exactly_if_the_suite_says_so() {
                         case.source == *source && row.scenarios().contains(&case.scenario)
                     })
                     .collect();
-                let is_impossible =
-                    !relevant.is_empty() && relevant.iter().all(|case| !case.is_run);
+                if relevant.is_empty() {
+                    continue;
+                }
 
                 assert_eq!(
-                    outcome.starts_with(DOES_NOT_APPLY),
-                    is_impossible,
-                    "\"{}\" has \"{outcome}\" for {source}, which contradicts the suite",
+                    row.lists(name),
+                    relevant.iter().any(|case| case.is_run),
+                    "\"{}\" contradicts the suite for {source}",
                     row.situation
                 );
             }
