@@ -1,4 +1,6 @@
 //! Samples of what releases store, for the tests which show that they still open whole.
+//!
+//! A test's name includes its data format, so `make unit T=format_7` checks that format.
 
 use std::path::Path;
 

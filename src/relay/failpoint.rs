@@ -6,7 +6,10 @@
 //! crashes on the next one (see the `fail` crate for the syntax). At the same points,
 //! `1*panic(TEXT)` panics once, and `sleep(MILLISECONDS)` blocks the thread.
 //!
-//! `OUTBOXD_TEST_STALLS=1` enables every [`Stall`], whatever `FAILPOINTS` says.
+//! `OUTBOXD_TEST_STALLS=1` enables every [`Stall`], whatever `FAILPOINTS` says. Some signals follow
+//! each other so closely that a test can wait for the first, rely on the second, and fail only on a
+//! busy machine. With a pause between them, it fails for its author. `dev/it` therefore enables the
+//! stalls when it selects tests by name. They cannot expose a race inside a server.
 
 /// A point at which the process can crash, as if by `kill -9`.
 #[derive(Debug, Clone, Copy)]

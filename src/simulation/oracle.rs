@@ -2,6 +2,21 @@
 //!
 //! It knows what the application has committed, and sees what the broker stores and what the
 //! database may forget. It uses no code of the relay's, and never asks the relay anything.
+//!
+//! A run passes if all of these hold:
+//!
+//! - Each committed event is delivered unaltered, unless a stored gap covers it, or a user has
+//!   given it up with `outboxd skip` or `snapshot.mode=no_data`. A row that is deleted before the
+//!   connector has its first position is not owed.
+//! - On the WAL, such a gap is still stored at the end, unless the operator has closed gaps.
+//! - First deliveries keep key order in each topic, except with `outboxd.poll.instances=any`.
+//! - Nothing is confirmed or marked before the broker has it, and no connection moves a slot back.
+//! - No row is deleted while it is owed, and cleanup deletes only rows that have a record.
+//! - Exactly-once delivery has only its documented duplicates. The default mode has none while the
+//!   faults are only clean stops, only retried requests or only lost database connections (rule
+//!   R4), unless a topic's lookup is so slow that the polling loop takes the topic for missing.
+//! - What a producer holds, and the limits of each read, stay within the memory budget.
+//! - Within 180 virtual seconds after the faults end, nothing is pending and health is green.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,4 +1,6 @@
 //! Makes a system days old in seconds: its offsets topic, and an outbox that keeps its rows.
+//!
+//! Use it to measure anything that searches a topic or scans a table.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

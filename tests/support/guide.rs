@@ -1,4 +1,8 @@
 //! Follows a Markdown page as a reader would: every block, in order, in one shell.
+//!
+//! A `sh` block is run, and a `text` block after it is its expected output. Any other block, apart
+//! from a diagram, fails the test unless it follows a paragraph `*Not tested: REASON*`, or a
+//! comment `<!-- Run by SCRIPT -->` that names a script with its commands.
 
 mod blocks;
 mod shell;

@@ -1,4 +1,7 @@
 //! Real MySQL and MariaDB servers, on which each test has a database of its own.
+//!
+//! outboxd has Debezium's read-only role. A test that changes global settings, writes in statement
+//! format, or purges or resets the binlog, starts its own server. On arm64, only MariaDB is tested.
 
 mod database;
 mod outbox;

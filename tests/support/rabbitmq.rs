@@ -1,4 +1,7 @@
 //! A real RabbitMQ, in which each test has a virtual host and a user of its own.
+//!
+//! The first test that needs RabbitMQ starts the shared node. Alarms and kills affect a whole node,
+//! so a test of those needs its own.
 
 mod client;
 mod node;

@@ -2,6 +2,10 @@
 //!
 //! All tests share one broker, and each test process borrows a database server from a pool. A test
 //! that stops, suspends or reconfigures a server starts a dedicated one.
+//!
+//! Each test has its own process, database, slot and topics. A test that disturbs a broker borrows
+//! one. Further shared brokers have TLS and every kind of login (`secured_kafka`), or deny whatever
+//! no ACL allows (`restricted_kafka`).
 
 mod kafka;
 mod pool;
