@@ -1,5 +1,10 @@
 //! Measures the drain of a polled table that has a status column, against bare SQL, and how its
 //! cost per event changes with the size of the backlog and of the table.
+//!
+//! Even if outboxd's session were never idle, PostgreSQL's CPU time would limit it to 0.72 of bare
+//! SQL's rate with integers, and 0.79 with UUIDs. Other statements would gain little: a prepared
+//! read with binary results saves about 1 ms for 2,000 rows, and marking them through a join with
+//! typed arrays costs more.
 
 mod results;
 mod table;
