@@ -180,6 +180,10 @@ class WriteEvents(Case):
         self.addCleanup(self.execute, kafka, "stop", "kafka", "kill")
         brokers = "127.0.0.1:" + self.execute(kafka, "start", "kafka").strip()
 
+        self.database.execute("ALTER TABLE claim_totals ADD CONSTRAINT refused CHECK (false)")
+        consumer = self.start("consumer", sys.executable, "consumer.py", brokers, self.url)
+        self.wait_for("the consumer to miss its topic", lambda: "Waiting for" in self.read("consumer.err"), consumer)
+
         # Writing a row again repeats its record. All three have one key, so the last is handled last.
         repeated = uuid.uuid4()
         self.write_event("CLM-1", repeated)
@@ -188,8 +192,6 @@ class WriteEvents(Case):
         self.write_event("CLM-1")
         self.assertEqual([mask_uuids(record) for record in self.deliver(brokers, 3)], [SNIPPETS["record"]] * 3)
 
-        self.database.execute("ALTER TABLE claim_totals ADD CONSTRAINT refused CHECK (false)")
-        consumer = self.start("consumer", sys.executable, "consumer.py", brokers, self.url)
         consumer.wait(TIMEOUT)
         self.assertIn("CheckViolation", self.read("consumer.err"))
         self.assertEqual(self.query("SELECT * FROM processed_events"), [])

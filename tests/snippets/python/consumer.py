@@ -2,11 +2,12 @@
 # The snippet uses these imports, and defines `consume`.
 # ruff: noqa: F401, F821
 import json
+import logging
 import sys
 from contextlib import closing
 
 import psycopg
-from confluent_kafka import Consumer, KafkaException
+from confluent_kafka import Consumer, KafkaError, KafkaException
 
 # snippet: consumer
 
