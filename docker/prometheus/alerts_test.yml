@@ -1102,3 +1102,288 @@ tests:
       - expr: ALERTS{alertname="OutboxdCheckFailing",alertstate="firing"}
         eval_time: 15m
         exp_samples: []
+  # One incident has one page name. The instances a and b are replicas.
+  - name: "A poison event silences the general pages of both replicas"
+    interval: 1m
+    input_series:
+      - series: 'up{job="outboxd"}'
+        values: '1x30'
+      - series: 'outboxd_poison_events_total{connector="claims",instance="a"}'
+        values: '0+1x30'
+      - series: 'outboxd_problem{connector="claims",instance="a",cause="event_rejected"}'
+        values: '1x30'
+      - series: 'outboxd_ready{connector="claims",instance="a"}'
+        values: '0x30'
+      - series: 'outboxd_ready{connector="claims",instance="b"}'
+        values: '0x30'
+      - series: 'outboxd_slot_active{connector="claims",instance="b"}'
+        values: '0x30'
+      - series: 'outboxd_last_progress_timestamp_seconds{connector="claims",instance="a"}'
+        values: '0x30'
+      - series: 'outboxd_slot_confirmed_lag_bytes{connector="claims",instance="a"}'
+        values: '20000000x30'
+      - series: 'outboxd_delay_seconds{connector="claims",instance="a"}'
+        values: '1+60x30'
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="OutboxdPoisonEvent"}', value: 1}
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="OutboxdPoisonEvent"}', value: 1}
+  - name: "A broker outage keeps the name of its first page"
+    interval: 1m
+    input_series:
+      - series: 'up{job="outboxd"}'
+        values: '1x30'
+      - series: 'outboxd_delay_seconds{connector="claims",instance="a"}'
+        values: '1+60x30'
+      - series: 'outboxd_ready{connector="claims",instance="a"}'
+        values: '0x30'
+      - series: 'outboxd_last_progress_timestamp_seconds{connector="claims",instance="a"}'
+        values: '0x30'
+      - series: 'outboxd_slot_confirmed_lag_bytes{connector="claims",instance="a"}'
+        values: '20000000x30'
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="OutboxdEventsLate"}', value: 1}
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="OutboxdEventsLate"}', value: 1}
+  - name: "A broker outage has one page for a polled table too"
+    interval: 1m
+    input_series:
+      - series: 'up{job="outboxd"}'
+        values: '1x30'
+      - series: 'outbox_lag_seconds{connector="claims",instance="a",table="outbox"}'
+        values: '1+60x30'
+      - series: 'outboxd_delay_seconds{connector="claims",instance="a"}'
+        values: '1+60x30'
+      - series: 'outboxd_ready{connector="claims",instance="a"}'
+        values: '0x30'
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="OutboxdRowsWait"}', value: 1}
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="OutboxdRowsWait"}', value: 1}
+  - name: "A wrong password has one page, after five minutes"
+    interval: 1m
+    input_series:
+      - series: 'up{job="outboxd"}'
+        values: '1x30'
+      - series: 'outboxd_ready{connector="claims",instance="a"}'
+        values: '0x30'
+      - series: 'outboxd_ready{connector="claims",instance="b"}'
+        values: '0x30'
+      - series: 'outboxd_slot_active{connector="claims",instance="b"}'
+        values: '0x30'
+      - series: 'outboxd_last_progress_timestamp_seconds{connector="claims",instance="a"}'
+        values: '0x30'
+      - series: 'outboxd_slot_confirmed_lag_bytes{connector="claims",instance="a"}'
+        values: '20000000x30'
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="OutboxdNotReady"}', value: 1}
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="OutboxdNotReady"}', value: 1}
+  - name: "An inactive slot silences only the lack of progress"
+    interval: 1m
+    input_series:
+      - series: 'up{job="outboxd"}'
+        values: '1x30'
+      - series: 'outboxd_slot_active{connector="claims",instance="b"}'
+        values: '0x30'
+      - series: 'outboxd_last_progress_timestamp_seconds{connector="claims",instance="a"}'
+        values: '0x30'
+      - series: 'outboxd_slot_confirmed_lag_bytes{connector="claims",instance="a"}'
+        values: '20000000x30'
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="OutboxdSlotInactive"}', value: 1}
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="OutboxdSlotInactive"}', value: 1}
+  - name: "A lost slot has two pages"
+    interval: 1m
+    input_series:
+      - series: 'up{job="outboxd"}'
+        values: '1x30'
+      - series: 'outboxd_ready{connector="claims",instance="a"}'
+        values: '0x30'
+      - series: 'outboxd_ready{connector="claims",instance="b"}'
+        values: '0x30'
+      - series: 'outboxd_slot_active{connector="claims",instance="b"}'
+        values: '0x30'
+      - series: 'outboxd_last_progress_timestamp_seconds{connector="claims",instance="a"}'
+        values: '0x30'
+      - series: 'outboxd_slot_confirmed_lag_bytes{connector="claims",instance="a"}'
+        values: '20000000x30'
+      - series: 'outboxd_slot_missing{connector="claims",instance="a"}'
+        values: '1x30'
+      - series: 'outboxd_open_gaps{connector="claims",instance="a",state="missing"}'
+        values: '1x30'
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="OutboxdSlotLost"}', value: 1}
+          - {labels: '{alertname="OutboxdGapOpen"}', value: 1}
+  - name: "A general page takes over in the evaluation in which the specific one ends"
+    interval: 1m
+    input_series:
+      - series: 'up{job="outboxd"}'
+        values: '1x30'
+      - series: 'outboxd_poison_events_total{connector="claims",instance="a"}'
+        values: '0+1x30'
+      - series: 'outboxd_problem{connector="claims",instance="a",cause="event_rejected"}'
+        values: '1x9 0x20'
+      - series: 'outboxd_ready{connector="claims",instance="a"}'
+        values: '0x30'
+      - series: 'outboxd_ready{connector="claims",instance="b"}'
+        values: '0x30'
+      - series: 'outboxd_slot_active{connector="claims",instance="b"}'
+        values: '0x30'
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="OutboxdPoisonEvent"}', value: 1}
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="OutboxdNotReady"}', value: 1}
+  - name: "A general page takes over from the one above it"
+    interval: 1m
+    input_series:
+      - series: 'up{job="outboxd"}'
+        values: '1x30'
+      - series: 'outboxd_delay_seconds{connector="claims",instance="a"}'
+        values: '1+60x9 NaN NaN'
+      - series: 'outboxd_ready{connector="claims",instance="a"}'
+        values: '0x30'
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="OutboxdEventsLate"}', value: 1}
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="OutboxdNotReady"}', value: 1}
+  - name: "No general page follows a recovery"
+    interval: 1m
+    input_series:
+      - series: 'up{job="outboxd"}'
+        values: '1x30'
+      - series: 'outboxd_poison_events_total{connector="claims",instance="a"}'
+        values: '0+1x30'
+      - series: 'outboxd_problem{connector="claims",instance="a",cause="event_rejected"}'
+        values: '1x9 0x20'
+      - series: 'outboxd_ready{connector="claims",instance="a"}'
+        values: '0x9 1x20'
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="OutboxdPoisonEvent"}', value: 1}
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 10m
+        exp_samples: []
+  - name: "Neither an open gap nor a pending page silences an outage"
+    interval: 1m
+    input_series:
+      - series: 'up{job="outboxd"}'
+        values: '1x30'
+      - series: 'outboxd_ready{connector="claims",instance="a"}'
+        values: '0x30'
+      - series: 'outboxd_open_gaps{connector="claims",instance="a",state="missing"}'
+        values: '1x30'
+      - series: 'outboxd_slot_missing{connector="claims",instance="a"}'
+        values: '0x4 1x20'
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="OutboxdGapOpen"}', value: 1}
+          - {labels: '{alertname="OutboxdNotReady"}', value: 1}
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="OutboxdGapOpen"}', value: 1}
+          - {labels: '{alertname="OutboxdSlotLost"}', value: 1}
+  - name: "A page silences no other connector"
+    interval: 1m
+    input_series:
+      - series: 'up{job="outboxd"}'
+        values: '1x30'
+      - series: 'outboxd_poison_events_total{connector="claims",instance="a"}'
+        values: '0+1x30'
+      - series: 'outboxd_problem{connector="claims",instance="a",cause="event_rejected"}'
+        values: '1x30'
+      - series: 'outboxd_ready{connector="claims",instance="a"}'
+        values: '0x30'
+      - series: 'outboxd_ready{connector="orders",instance="a"}'
+        values: '0x30'
+      - series: 'outboxd_ready{connector="claims",instance="c",cluster="other"}'
+        values: '0x30'
+      - series: 'outboxd_ready{connector="claims",instance="c",job="other"}'
+        values: '0x30'
+      - series: 'outboxd_ready{connector="claims",instance="c",namespace="other"}'
+        values: '0x30'
+    promql_expr_test:
+      - expr: group by (alertname, cluster, job, namespace, connector) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="OutboxdPoisonEvent",connector="claims"}', value: 1}
+          - {labels: '{alertname="OutboxdNotReady",connector="orders"}', value: 1}
+          - {labels: '{alertname="OutboxdNotReady",connector="claims",cluster="other"}', value: 1}
+          - {labels: '{alertname="OutboxdNotReady",connector="claims",job="other"}', value: 1}
+          - {labels: '{alertname="OutboxdNotReady",connector="claims",namespace="other"}', value: 1}
+  - name: "A filling disk, a known loss and a dead process are never silenced"
+    interval: 1m
+    input_series:
+      - series: 'up{job="outboxd"}'
+        values: '0x30'
+      - series: 'outboxd_poison_events_total{connector="claims",instance="a"}'
+        values: '0+1x30'
+      - series: 'outboxd_problem{connector="claims",instance="a",cause="event_rejected"}'
+        values: '1x30'
+      - series: 'outboxd_ready{connector="claims",instance="a"}'
+        values: '0x30'
+      - series: 'outboxd_slot_retained_wal_bytes{connector="claims",instance="a"}'
+        values: '6442450944+100000000x30'
+      - series: 'outboxd_slot_wal_status{connector="claims",instance="a",status="unreserved"}'
+        values: '1x30'
+      - series: 'outboxd_open_gaps{connector="claims",instance="a",state="missing"}'
+        values: '1x30'
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="OutboxdPoisonEvent"}', value: 1}
+          - {labels: '{alertname="OutboxdRetainedWalHigh"}', value: 1}
+          - {labels: '{alertname="OutboxdSafeWalLow"}', value: 1}
+          - {labels: '{alertname="OutboxdGapOpen"}', value: 1}
+          - {labels: '{alertname="OutboxdDown"}', value: 1}

@@ -2,6 +2,7 @@
 
 mod alerts;
 mod dashboard;
+mod general_pages;
 
 pub(super) use alerts::AlertsArgs;
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use clap::Args;
 
+use super::general_pages;
 use crate::cli::{Exit, print_error, print_verbatim};
 
 /// The rule template, with `<<NAME>>` placeholders for the job name, labels and limits.
@@ -101,6 +102,9 @@ const RUNBOOK_OF_CAUSE: &str = r#"{{ with printf "outboxd_problem{instance=%q,co
 /// A Prometheus template for a sentence about the trend of the connector's backlog, if that is known.
 const BACKLOG_TREND: &str = r#"{{ range printf "outboxd_backlog_trend{instance=%q,connector=%q} >= -1" $labels.instance $labels.connector | query }} The backlog is {{ if lt .Value 0.0 }}shrinking{{ else if gt .Value 0.0 }}growing{{ else }}unchanged{{ end }}.{{ end }}"#;
 
+/// The labels that the replicas of a connector share, and that tell it from other connectors.
+const CONNECTOR_LABELS: &str = "cluster, job, namespace, connector";
+
 /// Maximum number of process starts in 15 minutes.
 const MAX_RESTARTS: &str = "3";
 
@@ -171,7 +175,8 @@ impl AlertsArgs {
         {
             return Err("--runbooks: not a valid URL".to_owned());
         }
-        let mut rules = RULES_TEMPLATE
+        let mut rules = general_pages::silence_under_specific_pages(RULES_TEMPLATE)
+            .replace("<<connector>>", CONNECTOR_LABELS)
             .replace("<<job>>", &self.job)
             .replace("<<runbooks>>", self.runbooks.trim_end_matches('/'))
             .replace("<<cause-or>>", RUNBOOK_OF_CAUSE)

@@ -21,40 +21,6 @@ groups:
             Check the container's last log lines, then restart it. Exit code 2 indicates a
             configuration error and code 3 a database problem; run "outboxd check FILE".
 
-      - alert: OutboxdNotReady
-        # A snapshot is an expected state, like a standby, unless the replicas only take turns at failing.
-        expr: >-
-          outboxd_ready == 0 unless outboxd_standby == 1
-          unless ignoring (cause, severity, runbook) outboxd_problem{severity="info"} == 1
-          or (outboxd_ready == 0 and changes(outboxd_reconnects_total[5m]) > 0
-          unless on (job, namespace, connector) outboxd_ready == 1)
-        for: 5m
-        labels: {severity: page<<labels>>}
-        annotations:
-          runbook_url: <<runbooks>>/<<cause-or>>README{{ end }}.md
-          summary: Connector {{ $labels.connector }} is not delivering.
-          meaning: >-
-            The process is running, but it is waiting for the database or the broker, or has hit an
-            error that requires manual intervention. The stored position is not affected.
-          action: "Run outboxd status FILE, or curl http://HOST:8080/health/ready, for the reason."
-
-      - alert: OutboxdSlotInactive
-        # Nothing reads the holding slot of a first start.
-        expr: >-
-          outboxd_slot_active == 0 unless outboxd_snapshot_running == 1
-          unless ignoring (cause, severity, runbook) outboxd_problem{cause=~"table_awaited|table_missing"} > 0
-        for: 5m
-        labels: {severity: page<<labels>>}
-        annotations:
-          runbook_url: <<runbooks>>/<<cause-or>>slot-inactive{{ end }}.md
-          summary: The slot of connector {{ $labels.connector }} is inactive.
-          meaning: >-
-            The server retains all WAL from the slot's position until its disk is full, or until
-            max_slot_wal_keep_size is reached and the slot is invalidated.
-          action: >-
-            Run curl http://HOST:8080/health/ready for the reason. If the connector is retired,
-            follow outboxd runbook decommission.
-
       - alert: OutboxdSlotAbandoned
         expr: outboxd_abandoned_slot_retained_wal_bytes
         for: 5m
@@ -206,22 +172,8 @@ groups:
           summary: Connector {{ $labels.connector }} reports {{ $labels.cause }}.
           meaning: >-
             Delivery continues, but something can later stop it, cause duplicates or fill the disk.
-            docs/reference/causes.md explains each cause.
+            docs/reference/alerts.md explains each cause.
           action: Run outboxd status FILE for the details, and outboxd check FILE for the fix.
-
-      - alert: OutboxdEventsLate
-        # OutboxdRowsWait is the same alert for each polled table.
-        expr: outboxd_delay_seconds > <<delay>> unless ignoring (table) outbox_lag_seconds
-        for: 1m
-        labels: {severity: page<<labels>>}
-        annotations:
-          runbook_url: <<runbooks>>/<<cause-or>>behind{{ end }}.md
-          summary: >-
-            Events from connector {{ $labels.connector }} are {{ $value | humanizeDuration }} late.<<trend>>
-          meaning: >-
-            outboxd is not delivering the events in the database's log, or not fast enough. They stay
-            in the log for as long as the server retains it.
-          action: Run outboxd status FILE for the delay, the rate and any cause.
 
       - alert: OutboxdLagHigh
         expr: >-
@@ -238,25 +190,6 @@ groups:
           action: >-
             Compare rate(outboxd_events_delivered_total[5m]) with its usual value, and check
             outboxd_in_flight_events: if it has reached its limit, the broker is the bottleneck.
-
-      - alert: OutboxdNoProgress
-        expr: >-
-          time() - outboxd_last_progress_timestamp_seconds > 120
-          and outboxd_slot_confirmed_lag_bytes > 16 * 1024^2
-          unless outboxd_standby == 1
-          unless ignoring (cause, severity, runbook) outboxd_problem{cause=~"table_awaited|table_missing"} > 0
-        for: 5m
-        labels: {severity: page<<labels>>}
-        annotations:
-          runbook_url: <<runbooks>>/<<cause-or>>behind{{ end }}.md
-          summary: Connector {{ $labels.connector }} has a backlog but is not making progress.
-          meaning: >-
-            There is unread WAL after the slot's position, but no event has been acknowledged and
-            the position has not advanced for several minutes.
-          action: >-
-            Run curl http://HOST:8080/health/ready. SELECT * FROM pg_stat_replication shows whether
-            the server is decoding a large transaction. If there is still no progress, restart
-            outboxd; no events will be lost.
 
       - alert: OutboxdPublishErrors
         # A restart or failover causes a burst of errors, so they must continue.
@@ -466,21 +399,6 @@ groups:
             Check the last log lines before each exit. Exit code 2 indicates a configuration error
             and code 3 a database problem; run "outboxd check FILE".
 
-      - alert: OutboxdRowsWait
-        expr: outbox_lag_seconds > <<table-lag>>
-        for: 1m
-        labels: {severity: page<<labels>>}
-        annotations:
-          runbook_url: <<runbooks>>/behind.md#polling-is-lagging
-          summary: >-
-            The oldest row in {{ $labels.table }} has been pending for {{ $value | humanizeDuration }}.<<trend>>
-          meaning: >-
-            outboxd is not delivering the rows of the polled table, or not fast enough. No rows have
-            been lost.
-          action: >-
-            Run outboxd status FILE to see the active publisher and the pending and dead rows, and
-            outboxd check FILE to find the cause.
-
       - alert: OutboxdDeadRows
         expr: outboxd_dead_rows > 0
         for: 1m
@@ -582,3 +500,89 @@ groups:
           action: >-
             Run curl http://HOST:8080/health/ready for the reason. The runbook shows how to extend
             the retention.
+
+      # The general pages. Each is silent while OutboxdPoisonEvent, OutboxdSlotLost or a general page
+      # above it is firing for the same connector, on any replica. They must stay last, and in this
+      # order, to see those alerts' current state. Their wait is a subquery, because "for" would
+      # start again after the silence, and nothing would page meanwhile.
+      - alert: OutboxdEventsLate
+        # OutboxdRowsWait is the same alert for each polled table.
+        expr: outboxd_delay_seconds > <<delay>> unless ignoring (table) outbox_lag_seconds
+        for: 1m
+        labels: {severity: page<<labels>>}
+        annotations:
+          runbook_url: <<runbooks>>/<<cause-or>>behind{{ end }}.md
+          summary: >-
+            Events from connector {{ $labels.connector }} are {{ $value | humanizeDuration }} late.<<trend>>
+          meaning: >-
+            outboxd is not delivering the events in the database's log, or not fast enough. They stay
+            in the log for as long as the server retains it.
+          action: Run outboxd status FILE for the delay, the rate and any cause.
+
+      - alert: OutboxdRowsWait
+        expr: outbox_lag_seconds > <<table-lag>>
+        for: 1m
+        labels: {severity: page<<labels>>}
+        annotations:
+          runbook_url: <<runbooks>>/<<cause-or>>polling-behind{{ end }}.md
+          summary: >-
+            The oldest row in {{ $labels.table }} has been pending for {{ $value | humanizeDuration }}.<<trend>>
+          meaning: >-
+            outboxd is not delivering the rows of the polled table, or not fast enough. No rows have
+            been lost.
+          action: >-
+            Run outboxd status FILE to see the active publisher and the pending and dead rows, and
+            outboxd check FILE to find the cause.
+
+      - alert: OutboxdNotReady
+        # A snapshot is an expected state, like a standby, unless the replicas only take turns at failing.
+        expr: >-
+          outboxd_ready == 0 unless outboxd_standby == 1
+          unless ignoring (cause, severity, runbook) outboxd_problem{severity="info"} == 1
+          or (outboxd_ready == 0 and changes(outboxd_reconnects_total[5m]) > 0
+          unless on (<<connector>>) outboxd_ready == 1)
+        for: 5m
+        labels: {severity: page<<labels>>}
+        annotations:
+          runbook_url: <<runbooks>>/<<cause-or>>README{{ end }}.md
+          summary: Connector {{ $labels.connector }} is not delivering.
+          meaning: >-
+            The process is running, but it is waiting for the database or the broker, or has hit an
+            error that requires manual intervention. The stored position is not affected.
+          action: "Run outboxd status FILE, or curl http://HOST:8080/health/ready, for the reason."
+
+      - alert: OutboxdSlotInactive
+        # Nothing reads the holding slot of a first start.
+        expr: >-
+          outboxd_slot_active == 0 unless outboxd_snapshot_running == 1
+          unless ignoring (cause, severity, runbook) outboxd_problem{cause=~"table_awaited|table_missing"} > 0
+        for: 5m
+        labels: {severity: page<<labels>>}
+        annotations:
+          runbook_url: <<runbooks>>/<<cause-or>>slot-inactive{{ end }}.md
+          summary: The slot of connector {{ $labels.connector }} is inactive.
+          meaning: >-
+            The server retains all WAL from the slot's position until its disk is full, or until
+            max_slot_wal_keep_size is reached and the slot is invalidated.
+          action: >-
+            Run curl http://HOST:8080/health/ready for the reason. If the connector is retired,
+            follow outboxd runbook decommission.
+
+      - alert: OutboxdNoProgress
+        expr: >-
+          time() - outboxd_last_progress_timestamp_seconds > 120
+          and outboxd_slot_confirmed_lag_bytes > 16 * 1024^2
+          unless outboxd_standby == 1
+          unless ignoring (cause, severity, runbook) outboxd_problem{cause=~"table_awaited|table_missing"} > 0
+        for: 5m
+        labels: {severity: page<<labels>>}
+        annotations:
+          runbook_url: <<runbooks>>/<<cause-or>>behind{{ end }}.md
+          summary: Connector {{ $labels.connector }} has a backlog but is not making progress.
+          meaning: >-
+            There is unread WAL after the slot's position, but no event has been acknowledged and
+            the position has not advanced for several minutes.
+          action: >-
+            Run curl http://HOST:8080/health/ready. SELECT * FROM pg_stat_replication shows whether
+            the server is decoding a large transaction. If there is still no progress, restart
+            outboxd; no events will be lost.

@@ -46,6 +46,8 @@ fn shortened_rules(limits: &[&str]) -> String {
         ("for: 5m", "for: 0s"),
         ("for: 2m", "for: 0s"),
         ("for: 1m", "for: 0s"),
+        ("[5m:5s]", "[1s:1s]"),
+        ("[1m:5s]", "[1s:1s]"),
         // In tests, outboxd polls the slot every second, but load can delay a poll.
         ("[30m]", "[12s]"),
         ("[1h]", "[12s]"),
@@ -75,6 +77,15 @@ async fn wait_for_alerts(prometheus: &Prometheus, alerts: &[&str]) {
         have_all_fired.then_some(())
     })
     .await;
+}
+
+/// Waits until no general page fires, although the connector has long enough been not ready.
+async fn wait_until_general_pages_are_silent(prometheus: &Prometheus) {
+    let general = "Outboxd(EventsLate|NotReady|SlotInactive|NoProgress)";
+    let query = format!(
+        "max_over_time(outboxd_ready[3s]) == 0 unless on (connector) ALERTS{{alertname=~'{general}'}}"
+    );
+    prometheus.wait_for_series(&query).await;
 }
 
 /// Returns a proxy that provides a stable scrape address, since outboxd binds a different port on
@@ -113,6 +124,8 @@ async fn paused_relay_under_write_load_fires_alerts() {
         "lag=1MiB",
         "xmin-age=10",
     ]);
+    // Each general page must show that it can fire, so none may silence another.
+    let rules = rules.replace("ALERTS{", "NO_ALERTS{");
     let prometheus = Prometheus::start(&outboxd.wait_for_http_address().await, &rules).await;
     database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;
@@ -171,6 +184,7 @@ async fn slot_at_risk_and_lost_slot_fire_alerts() {
     })
     .await;
     wait_for_alerts(&prometheus, &["OutboxdSlotLost"]).await;
+    wait_until_general_pages_are_silent(&prometheus).await;
     outboxd.send_control("resume").await;
     // This error requires manual intervention.
     wait_for_alerts(&prometheus, &["OutboxdPublishErrors"]).await;
@@ -251,6 +265,7 @@ async fn poison_event_and_dead_letter_fire_alerts() {
         .await;
     database.execute(insert_poison).await;
     wait_for_alerts(&prometheus, &["OutboxdPoisonEvent"]).await;
+    wait_until_general_pages_are_silent(&prometheus).await;
     assert_eq!(outboxd.stop().await, 0);
 
     // Retry the same event, now with a dead-letter topic.

@@ -88,7 +88,7 @@ fn alerts_accept_other_limits_and_can_be_disabled() {
     let release = Release::render(&["claims"], &json!({"prometheusRule": values}));
     let rules = rules(&release.resource("PrometheusRule")["spec"]);
     let expr = format!("outbox_lag_seconds{{{SCOPE}}} > 777");
-    assert!(rules.iter().any(|rule| rule["expr"] == expr));
+    assert!(rules.iter().any(|rule| text(&rule["expr"]).contains(&expr)));
     assert!(rules.iter().all(|rule| rule["alert"] != "OutboxdDown"));
     assert!(release.notes.contains("serviceMonitor.enabled=true"));
 }

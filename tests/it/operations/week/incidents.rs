@@ -32,7 +32,7 @@ async fn each_incident_pages_with_its_runbook() {
     let services = Services::shared()
         .with_postgres(&postgres)
         .with_kafka(&kafka);
-    let mut site = Box::pin(Site::start(services)).await;
+    let mut site = Box::pin(Site::start_for_incidents(services)).await;
     let name = site.tenants.database.name.clone();
 
     let id = uuid::Uuid::new_v4().to_string();

@@ -24,12 +24,21 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) async fn start(services: Services) -> Self {
+        Self::start_with(services, RULES).await
+    }
+
+    /// The general pages are never pending, so here they fire without their five minutes.
+    pub(super) async fn start_for_incidents(services: Services) -> Self {
+        Self::start_with(services, &RULES.replace("[5m:5s]", "[1s:1s]")).await
+    }
+
+    async fn start_with(services: Services, rules: &str) -> Self {
         let tenants = Tenants::create(services, 2).await;
         let active = tenants.setup.start().await;
         let address = active.wait_for_http_address().await;
         // The Kafka framing also forwards other protocols.
         let address = Proxy::with_target(&address, Framing::Kafka).await;
-        let prometheus = Prometheus::start(&address.address(), RULES).await;
+        let prometheus = Prometheus::start(&address.address(), rules).await;
         prometheus.wait_for_series("outboxd_ready == 1").await;
         Self {
             active,
