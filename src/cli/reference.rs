@@ -4,7 +4,6 @@
 //! which rewrites the pages.
 
 mod alerts;
-mod causes;
 mod commands;
 mod metrics;
 
@@ -15,7 +14,7 @@ use crate::config;
 /// A page's file name, the place to edit instead of it, and its renderer.
 type Page = (&'static str, &'static str, fn() -> String);
 
-const PAGES: [Page; 6] = [
+const PAGES: [Page; 5] = [
     ("options.md", "src/config/options/", config::own_options),
     (
         "debezium-options.md",
@@ -24,8 +23,11 @@ const PAGES: [Page; 6] = [
     ),
     ("commands.md", "the help in src/cli/", commands::render),
     ("metrics.md", "src/ops/metrics/names.rs", metrics::render),
-    ("causes.md", "src/model/problem.rs", causes::render),
-    ("alerts.md", "src/cli/monitoring/alerts.yml", alerts::render),
+    (
+        "alerts.md",
+        "src/cli/monitoring/alerts.yml and src/model/problem.rs",
+        alerts::render,
+    ),
 ];
 
 /// Formats a Markdown table, preceded by an empty line.

@@ -66,7 +66,7 @@ macro_rules! causes {
 
 // A cause precedes those that it can produce or hide: an unreachable broker also makes a
 // destination look unavailable. What stops all events precedes what stops some.
-// `make docs` copies each row and its comment to docs/reference/causes.md.
+// `make docs` copies each row and its comment to docs/reference/alerts.md.
 causes! {
     /// The connector's loop has not run for 30 s.
     RelayStalled: "relay_stalled", Page, Some("restart");

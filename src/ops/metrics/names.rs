@@ -124,7 +124,7 @@ metrics! {
 
     section "Connector state" {
         names {
-            /// The labels `severity` and `runbook` follow from the label [`cause`](causes.md).
+            /// The labels `severity` and `runbook` follow from the label [`cause`](alerts.md#causes).
             PROBLEM = gauge("outboxd_problem", Unit::Count, "The rank of each cause among the connector's problems: 1 for the most urgent, 0 if absent");
             /// The label is `kind`. `waiting` is a wait for the database, the broker or the
             /// network, and `failed` requires manual intervention.

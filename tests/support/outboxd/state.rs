@@ -175,7 +175,7 @@ impl Outboxd {
             .await;
     }
 
-    /// Waits until a connector has a problem with a cause from `docs/reference/causes.md`, and
+    /// Waits until a connector has a problem with a cause from `docs/reference/alerts.md`, and
     /// returns its detail.
     pub async fn wait_for_cause(&self, cause: &str) -> String {
         let check = async || self.find_problem(cause).await;
