@@ -28,7 +28,7 @@ use differences::{check_tables, list_differences};
 use masking::masked_value;
 pub use reference::reference;
 #[cfg(test)]
-pub(crate) use reference::{debezium_options, own_options};
+pub(crate) use reference::{own_options, summary::debezium_options};
 
 /// A report on every property of a configuration, which may be invalid.
 #[derive(Debug, Serialize)]

@@ -1,9 +1,14 @@
 //! Renders the option table for `outboxd explain --all` and for the pages in docs/reference/.
 
+#[cfg(test)]
+pub(super) mod summary;
+
 use crate::config::options::{
     Effect, OptionRow, PropertyStatus, ROWS, Section, Status, source_names,
 };
-use crate::model::SourceKind;
+use crate::model::SourceKind::{
+    self, Cosmos, MySqlBinlog, MySqlPoll, PostgresLog, PostgresPoll, SqlServerCdc, SqlServerPoll,
+};
 
 /// The heading of outboxd's own options that belong to no topic.
 const GENERAL_TOPIC: &str = "General";
@@ -26,17 +31,81 @@ const TOPICS: [(&str, &[&str]); 8] = [
     ("HTTP server", &["http", "ready"]),
 ];
 
+/// Short names for the sets of sources that many options apply to.
+const SOURCE_SETS: [(&str, &[SourceKind]); 7] = [
+    ("logs", &[PostgresLog, SqlServerCdc, MySqlBinlog]),
+    ("polling", &[PostgresPoll, SqlServerPoll, MySqlPoll, Cosmos]),
+    ("SQL polling", &[PostgresPoll, SqlServerPoll, MySqlPoll]),
+    ("PostgreSQL", &[PostgresLog, PostgresPoll]),
+    ("SQL Server", &[SqlServerCdc, SqlServerPoll]),
+    ("MySQL", &[MySqlBinlog, MySqlPoll]),
+    (
+        "SQL databases",
+        &[
+            PostgresLog,
+            PostgresPoll,
+            SqlServerCdc,
+            SqlServerPoll,
+            MySqlBinlog,
+            MySqlPoll,
+        ],
+    ),
+];
+
+const SOURCES_LEGEND: &str = "The sources are the logs (PostgreSQL WAL, SQL Server CDC and MySQL binlog), SQL polling of the same three \
+     databases, and Cosmos DB, which is also polled. With a source that an option does not apply to, it has no effect and, \
+     unless noted otherwise, a non-default value causes a warning.";
+
+const DEBEZIUM_INTRODUCTION: &str = "# Debezium's and Kafka Connect's options\n\nThis list says what outboxd does with each option. `outboxd explain FILE` shows the same \
+     for the options in your file. [outboxd's own options](options.md) are listed separately.\n\n\
+     The defaults are those of Debezium 3.6, Kafka Connect 4.4 and the \
+     Kafka client. In Debezium Server's `application.properties`, the same options are prefixed with `debezium.source.`, \
+     `debezium.transforms.`, `debezium.format.` or `debezium.sink.kafka.producer.`.";
+
+/// The sections of Debezium's options, each with its heading and its introduction.
+const SECTIONS: [(Section, &str, &str); 6] = [
+    (
+        Section::Connector,
+        "The connector",
+        "These options have no prefix.",
+    ),
+    (
+        Section::SqlServer,
+        "SQL Server",
+        "These options have no prefix and apply only to `io.debezium.connector.sqlserver.SqlServerConnector`.",
+    ),
+    (
+        Section::Router,
+        "The outbox event router",
+        "Prefix these options with `transforms.<alias>.`.",
+    ),
+    (
+        Section::Converter,
+        "Converters",
+        "Prefix these options with `key.converter`, `value.converter` or `header.converter`. Most of them belong to the [Avro converters](../sinks/avro.md) of Confluent and Apicurio.",
+    ),
+    (
+        Section::Client,
+        "The Kafka producer",
+        "Prefix these options with `producer.override.` in a connector file, or with `producer.` in a worker file. Both the Java client's and librdkafka's names are accepted.",
+    ),
+    (
+        Section::Worker,
+        "The Kafka Connect worker",
+        "Set these options in the file passed with `--worker`.",
+    ),
+];
+
 /// Returns the reference of all options as Markdown.
 pub fn reference() -> String {
-    format!("{}\n{}", own_options(), debezium_options())
+    format!("{}\n{}", own_options(), tabulate_debezium_options())
 }
 
 /// Returns the page of the options that start with `outboxd.`.
 pub(crate) fn own_options() -> String {
     let mut text = format!(
         "# outboxd's options\n\nSet these options in the connector's file or with `--set`. The connection, the tables and the \
-         event router are configured with [Debezium's options](debezium-options.md).\n\n{}",
-        explain_sources()
+         event router are configured with [Debezium's options](debezium-options.md).\n\n{SOURCES_LEGEND}\n"
     );
     for (topic, _) in TOPICS {
         text.push_str(&format!(
@@ -65,56 +134,15 @@ fn find_topic(key: &str) -> &'static str {
     topic.map_or(GENERAL_TOPIC, |(topic, _)| topic)
 }
 
-fn explain_sources() -> String {
-    format!(
-        "The column \"Sources\" lists the sources that an option applies to: {}. With any other source, the option has no effect and, \
-         unless noted otherwise, a non-default value causes a warning.\n",
-        source_names(&SourceKind::ALL)
-    )
+fn name_sources(sources: &[SourceKind]) -> String {
+    let set = SOURCE_SETS.iter().find(|(_, set)| *set == sources);
+    set.map_or_else(|| source_names(sources), |(name, _)| (*name).to_owned())
 }
 
-/// Returns the page of the options of Debezium, Kafka Connect and the Kafka client.
-pub(crate) fn debezium_options() -> String {
-    let mut text = format!(
-        "# Debezium's and Kafka Connect's options\n\nThis list says what outboxd does with each option. `outboxd explain FILE` shows the same \
-         for the options in your file. [outboxd's own options](options.md) are listed separately.\n\n\
-         The defaults are those of Debezium 3.6, Kafka Connect 4.4 and the \
-         Kafka client. In Debezium Server's `application.properties`, the same options are prefixed with `debezium.source.`, \
-         `debezium.transforms.`, `debezium.format.` or `debezium.sink.kafka.producer.`.\n\n{}",
-        explain_sources()
-    );
-    for (section, title, intro) in [
-        (
-            Section::Connector,
-            "The connector",
-            "These options have no prefix.",
-        ),
-        (
-            Section::SqlServer,
-            "SQL Server",
-            "These options have no prefix and apply only to `io.debezium.connector.sqlserver.SqlServerConnector`.",
-        ),
-        (
-            Section::Router,
-            "The outbox event router",
-            "Prefix these options with `transforms.<alias>.`.",
-        ),
-        (
-            Section::Converter,
-            "Converters",
-            "Prefix these options with `key.converter`, `value.converter` or `header.converter`. Those marked Avro, Confluent or Apicurio belong to the [Avro converters](../sinks/avro.md).",
-        ),
-        (
-            Section::Client,
-            "The Kafka producer",
-            "Prefix these options with `producer.override.` in a connector file, or with `producer.` in a worker file. Both the Java client's and librdkafka's names are accepted.",
-        ),
-        (
-            Section::Worker,
-            "The Kafka Connect worker",
-            "Set these options in the file passed with `--worker`.",
-        ),
-    ] {
+/// Returns a row for each option of Debezium, Kafka Connect and the Kafka client.
+fn tabulate_debezium_options() -> String {
+    let mut text = format!("{DEBEZIUM_INTRODUCTION}\n\n{SOURCES_LEGEND}\n");
+    for (section, title, intro) in SECTIONS {
         text.push_str(&format!(
             "\n## {title}\n\n{intro}\n\n| Option | Default | Sources | Status | Description |\n| --- | --- | --- | --- | --- |\n"
         ));
@@ -137,13 +165,13 @@ fn format_cells(row: &OptionRow) -> [String; 5] {
     };
     let sources = match row.sources() {
         sources if sources == SourceKind::ALL => "all".to_owned(),
-        sources => source_names(&sources),
+        sources => name_sources(&sources),
     };
     let mut effects = describe_effect(&Effect::Status(row.status));
     for (sources, effect) in row.exceptions() {
         effects.push_str(&format!(
             ". For {}: {}",
-            source_names(&sources),
+            name_sources(&sources),
             describe_effect(effect)
         ));
     }
