@@ -205,7 +205,8 @@ debezium.transforms.r.table.field.event.id=event_id";
         let runbook = Runbook::find(Some("poison-event")).unwrap();
         let text = runbook.text(&runbook_variables(&config));
         for expected in [
-            "FROM billing.events WHERE event_id = ",
+            "FROM billing.events outbox_row,",
+            "WHERE outbox_row.event_id = ",
             "`debezium.sink.kafka.producer.max.request.size=",
         ] {
             assert!(text.contains(expected), "{text}");
