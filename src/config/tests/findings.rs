@@ -36,6 +36,11 @@ fn invalid_values_are_rejected() {
     for (key, value, expected) in [
         (
             "transforms.outbox.type",
+            "org.apache.kafka.connect.transforms.ExtractField",
+            "end the class with $Key or $Value",
+        ),
+        (
+            "transforms.outbox.type",
             "org.apache.kafka.connect.transforms.Flatten",
             "is not supported",
         ),

@@ -110,6 +110,13 @@ impl ListedTransform<'_> {
             "the transform {} is not supported",
             reader.display_value(&key)
         );
+        if lacks_side(self.class) {
+            let remedy = "end the class with $Key or $Value; a shell removes that suffix from double quotes and \
+                          from a here-document, so use single quotes or <<'EOF'";
+            reader.problem(&key, message, remedy);
+            return (None, None);
+        }
+
         let remedy = format!(
             "removing it can change topics or records, so keep this connector on Debezium or, if the consumers can \
              change, remove {} from transforms; the supported transforms are \
@@ -127,6 +134,20 @@ impl ListedTransform<'_> {
     fn key(&self, option: &str) -> String {
         format!("transforms.{}.{option}", self.alias)
     }
+}
+
+/// Returns whether a class would be supported with the suffix `$Key` or `$Value`.
+fn lacks_side(class: &str) -> bool {
+    const NAMES: [&str; 7] = [
+        ".ExtractField",
+        ".ExtractTopic",
+        ".HeaderFrom",
+        ".HoistField",
+        ".InsertField",
+        ".ReplaceField",
+        ".SetSchemaMetadata",
+    ];
+    NAMES.iter().any(|name| class.ends_with(name))
 }
 
 fn read_insert_header(
