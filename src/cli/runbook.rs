@@ -9,13 +9,16 @@ use super::config_args::ConfigArgs;
 use super::runbook_variables::runbook_variables;
 use super::terminal::{Screen, render_markdown};
 use super::{Exit, print_data, print_error};
+use crate::model::Cause;
 use crate::ops::{Runbook as Page, RunbookVariables};
+
+const ALERT_RULES: &str = include_str!("monitoring/alerts.yml");
 
 /// `outboxd runbook`
 #[derive(Debug, Args)]
 pub(super) struct RunbookArgs {
-    /// Runbook name, as shown in errors, or a link such as gap.md#republish-events. If omitted, the
-    /// index is printed.
+    /// A runbook's name, a cause such as event_rejected, an alert such as OutboxdSlotLost, or a link
+    /// such as gap.md#republish-events. If omitted, the index is printed.
     #[arg(value_name = "NAME")]
     name: Option<String>,
     /// Connector configuration used to fill in the commands. Defaults to the same locations as
@@ -28,7 +31,7 @@ pub(super) struct RunbookArgs {
 
 impl RunbookArgs {
     pub(super) fn execute(self) -> Exit {
-        let Some(page) = Page::find(self.name.as_deref()) else {
+        let Some(page) = find_page(self.name.as_deref()) else {
             let available_names: Vec<&str> = Page::names().collect();
             let name = self.name.unwrap_or_default();
             let message = format!(
@@ -61,6 +64,24 @@ impl RunbookArgs {
     }
 }
 
+/// Looks up a runbook, or that of a cause or an alert. The index stands in if that has none.
+fn find_page(name: Option<&str>) -> Option<Page> {
+    Page::find(name).or_else(|| match Cause::find(name?) {
+        Some(cause) => Page::find(cause.runbook()),
+        None => find_page_of_alert(name?),
+    })
+}
+
+fn find_page_of_alert(name: &str) -> Option<Page> {
+    let (_, rule) = ALERT_RULES.split_once(&format!("- alert: {name}\n"))?;
+    let (_, link) = rule.split_once("<<runbooks>>/")?;
+
+    // A link that depends on the cause has a default page, or else none.
+    let link = link.lines().next()?.trim_start_matches("<<cause-or>>");
+    let link = link.replace("{{ end }}", "");
+    Page::find(Some(link.as_str()).filter(|link| !link.starts_with("{{")))
+}
+
 /// Returns the command that prints the target of a link in `page`, or else its path in the manual.
 fn describe_link(page: Page, link: &str) -> String {
     let target = Url::parse("file:///docs/runbooks/")
@@ -85,6 +106,28 @@ fn describe_link(page: Page, link: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_cause_and_alert_names_a_runbook() {
+        let link = |name| find_page(Some(name)).map(|page| page.link());
+        for cause in Cause::ALL {
+            assert_eq!(find_page(Some(cause.name())), Page::find(cause.runbook()));
+        }
+        for rule in ALERT_RULES.split("- alert: ").skip(1) {
+            let name = rule.lines().next().unwrap();
+            assert!(link(name).is_some(), "{name}");
+        }
+
+        for (name, expected) in [
+            ("event_rejected", Some("poison-event.md")),
+            ("OutboxdPoisonEvent", Some("poison-event.md")),
+            ("OutboxdDeadRows", Some("poison-event.md#dead-rows")),
+            ("OutboxdNotReady", Some("README.md")),
+            ("Outboxd", None),
+        ] {
+            assert_eq!(link(name).as_deref(), expected, "{name}");
+        }
+    }
 
     #[test]
     fn link_becomes_a_command_or_a_path() {
