@@ -2,13 +2,27 @@
 
 use std::borrow::Cow;
 
-/// Returns `text` as a single POSIX shell word, quoted if it contains special characters.
+/// Returns `text` as a single POSIX shell word, quoted if it contains special characters. `printf`
+/// supplies any control character other than a newline or a tab, so that the word is safe to display.
 pub fn shell_word(text: &str) -> Cow<'_, str> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-./:@%+,=".contains(c);
-    match !text.is_empty() && text.chars().all(is_plain) {
-        true => Cow::Borrowed(text),
-        false => Cow::Owned(format!("'{}'", text.replace('\'', r"'\''"))),
+    if !text.is_empty() && text.chars().all(is_plain) {
+        return Cow::Borrowed(text);
     }
+
+    let mut word = "'".to_owned();
+    for character in text.chars() {
+        if character == '\'' {
+            word += r"'\''";
+        } else if character.is_control() && !matches!(character, '\n' | '\t') {
+            let bytes = character.to_string().into_bytes();
+            let octal = String::from_iter(bytes.iter().map(|byte| format!("\\{byte:03o}")));
+            word += &format!("'\"$(printf '{octal}')\"'");
+        } else {
+            word.push(character);
+        }
+    }
+    Cow::Owned(word + "'")
 }
 
 #[cfg(test)]
@@ -27,8 +41,10 @@ mod tests {
             "~",
             "",
             "é\nü",
+            "a\u{1b}[2J\r\u{9b}",
         ] {
             let command = format!("printf %s {}", shell_word(text));
+            assert!(!command.contains(['\u{1b}', '\r', '\u{9b}']));
             let output = Command::new("sh").args(["-c", &command]).output().unwrap();
             assert_eq!(String::from_utf8(output.stdout).unwrap(), text, "{command}");
         }

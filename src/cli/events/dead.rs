@@ -150,8 +150,8 @@ fn format_row(table: &str, row: &DeadRow) -> String {
         |text: &Option<String>, default: &str| text.clone().unwrap_or(default.to_owned());
     format!(
         "{} in {table}\n   key      {}\n   attempts {}\n   error    {}\n   written  {}\n",
-        row.id,
-        or_default(&row.key, "(null)"),
+        escape_line(&row.id),
+        escape_line(&or_default(&row.key, "(null)")),
         row.attempts.unwrap_or_default(),
         escape_line(&or_default(&row.error, "see the log")),
         or_default(&row.written, "unknown"),

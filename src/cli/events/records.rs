@@ -22,10 +22,26 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of bytes of a key, value or header that text output shows.
 const MAX_SHOWN_BYTES: usize = 4096;
 
-/// Escapes text so that it prints on a single terminal line. Quotes are not escaped.
+/// Escapes the characters that a terminal would obey or hide, so that the text prints on one line.
+/// Backslashes and quotes stay, and the escapes are those of JSON, so a JSON string keeps its meaning.
 pub(in crate::cli) fn escape_line(text: &str) -> String {
-    let escaped = text.escape_debug().to_string();
-    escaped.replace("\\\"", "\"").replace("\\'", "'")
+    // After a letter, `escape_debug` leaves a combining mark alone.
+    let is_hidden = |character| format!("a{character}").escape_debug().count() > 2;
+
+    let mut line = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character {
+            '\n' | '\r' | '\t' => line.extend(character.escape_debug()),
+            ' '..='~' => line.push(character),
+            _ if is_hidden(character) => {
+                for unit in character.encode_utf16(&mut [0; 2]) {
+                    line += &format!("\\u{unit:04x}");
+                }
+            }
+            _ => line.push(character),
+        }
+    }
+    line
 }
 
 /// A formatter that predicts a record's partition and whether it fits, and decodes Avro.
@@ -229,5 +245,26 @@ fn abbreviate(bytes: &[u8]) -> String {
             format!("{}… ({size}; `outboxd peek --json` shows all)", line(start))
         }
         _ => line(bytes),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_is_shown_as_it_is_sent() {
+        let payload = r#"{"note": "a \"b\" c:\\d \n it's é हिन्दी 🦀"}"#;
+        assert_eq!(abbreviate(payload.as_bytes()), payload);
+    }
+
+    #[test]
+    fn hidden_characters_become_json_escapes() {
+        let text = "a\u{1b}[2J\n\u{9b}\u{202e}\u{200b}\u{e0001}";
+        let line = escape_line(text);
+
+        assert!(line.chars().all(|character| character.is_ascii_graphic()));
+        let parsed: String = serde_json::from_str(&format!("\"{line}\"")).unwrap();
+        assert_eq!(parsed, text);
     }
 }
