@@ -6,7 +6,6 @@
 
 use super::planner::{ChangePlanner, to_failure};
 use super::row_order;
-use crate::model::quantity;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::Failure;
 use crate::relay::event::scan::{RowScan, ScanActivity, SnapshotSender};
@@ -136,7 +135,6 @@ pub(super) async fn send(
     let activity = ScanActivity::default();
     sender.send(rows, total, &activity).await?;
 
-    let rows = quantity(activity.rows_acknowledged(), "row", "rows");
-    tracing::info!("Snapshot: {rows} sent and acknowledged.");
+    tracing::info!("Snapshot: {}.", activity.describe());
     Ok(())
 }

@@ -7,7 +7,7 @@ use super::prepare::PreparedStream;
 use super::stored_rows::{ReaderWatch, SpaceLimit, StoredRows};
 use crate::clock;
 use crate::config::PostgresSettings;
-use crate::model::{Begin, ErrorClass, Lsn, Predicate, UnsentReason, Xid, quantity};
+use crate::model::{Begin, ErrorClass, Lsn, Predicate, UnsentReason, Xid};
 use crate::ops;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::Failure;
@@ -112,8 +112,8 @@ impl InitialSnapshot<'_> {
         tracing::info!(
             slot = %source.slot,
             lsn = %lsn,
-            "Snapshot: {} sent and acknowledged. Created replication slot {}.",
-            quantity(sent_rows, "row", "rows"),
+            "Snapshot: {}. Created replication slot {}.",
+            activity.describe(),
             source.slot
         );
         Ok(())

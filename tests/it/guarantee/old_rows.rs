@@ -200,6 +200,11 @@ async fn bad_rows_are_skipped(source: Box<dyn Source>, occasion: Occasion) {
     output.assert_exit(0, &[]);
     let audit: Value = serde_json::from_str(&output.stdout).expect("JSON");
     assert_eq!([&audit["discarded"], &audit["missing"]], [2, 0], "{audit}");
+
+    let log = setup.combined_log();
+    let is_total = |line: &&str| line.contains(" sent and ack") && !line.contains(" 0 rows");
+    let mut totals = log.lines().filter(is_total);
+    assert!(totals.all(|line| line.contains("and 2 skipped")), "{log}");
 }
 
 /// A higher limit, a correction, a deletion and a dead letter each release one row.

@@ -9,7 +9,7 @@ use super::markers::SnapshotMarkers;
 use super::{RowScan, ScannedRow};
 use crate::clock;
 use crate::config::DeliveryOptions;
-use crate::model::{Begin, Blocker, ErrorClass, Lsn, Problem, RelationId, UnsentReason};
+use crate::model::{Begin, Blocker, ErrorClass, Lsn, Problem, RelationId, UnsentReason, quantity};
 use crate::ops::SkippedRow;
 use crate::relay::backoff::Backoff;
 use crate::relay::delivery::{BrokerWait, Checkpoint, Sent, WaitStrategy};
@@ -32,13 +32,29 @@ pub(crate) enum RejectedRows<'r> {
 /// What another task can see of a scan.
 #[derive(Default)]
 pub(crate) struct ScanActivity {
+    /// Includes the skipped rows.
     rows_acknowledged: AtomicU64,
+    rows_skipped: AtomicU64,
     is_reading: AtomicBool,
 }
 
 impl ScanActivity {
     pub(crate) fn rows_acknowledged(&self) -> u64 {
         self.rows_acknowledged.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn rows_sent(&self) -> u64 {
+        let skipped = self.rows_skipped.load(Ordering::Relaxed);
+        self.rows_acknowledged().saturating_sub(skipped)
+    }
+
+    /// Says how many rows were sent, and how many an operator has skipped.
+    pub(crate) fn describe(&self) -> String {
+        let rows = quantity(self.rows_sent(), "row", "rows");
+        match self.rows_skipped.load(Ordering::Relaxed) {
+            0 => format!("{rows} sent and acknowledged"),
+            skipped => format!("{rows} sent and acknowledged, and {skipped} skipped"),
+        }
     }
 
     /// Returns whether the scan is waiting for the database, and not for a broker or a person.
@@ -241,6 +257,7 @@ impl<'s, 'c, 'r> ScanSender<'s, 'c, 'r> {
         let status = self.sender.status;
         if status.skips().has_row(|| self.identify(&event)) {
             status.record_unsent(UnsentReason::Operator, 1);
+            self.activity.rows_skipped.fetch_add(1, Ordering::Relaxed);
             return Ok(Sent::Omitted);
         }
         let location = EventLocation::Snapshot;
@@ -308,6 +325,7 @@ impl<'s, 'c, 'r> ScanSender<'s, 'c, 'r> {
             Some(mut order) => {
                 order.checksum = identity.map(|row| row.checksum);
                 self.retry_queue.pop_front();
+                self.activity.rows_skipped.fetch_add(1, Ordering::Relaxed);
                 self.backoff.reset();
                 self.end_blockage();
                 status.finish_skip(order);

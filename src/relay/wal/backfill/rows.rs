@@ -61,7 +61,7 @@ impl Backfiller<'_> {
         let outcome = rows.send(sender, watch, &activity).await;
         producer.close().await;
 
-        let rows = activity.rows_acknowledged();
+        let rows = activity.rows_sent();
         outcome.map(|()| BackfillOutcome { rows, is_complete })
     }
 
