@@ -1,4 +1,4 @@
-//! The settings of the contenders that deliver exactly once, and their results against the targets.
+//! The settings of the contenders that deliver exactly once, and their results relative to others.
 
 use std::fmt::Write as _;
 
@@ -8,11 +8,8 @@ use crate::report::{Report, median};
 
 /// The rate whose latency is compared.
 const LATENCY_RATE: u32 = 1000;
-/// The contenders whose drain rate is compared, and the multiple of it that outboxd must reach.
-const DRAIN_TARGETS: [(Contender, f64); 2] = [
-    (Contender::DebeziumExactlyOnce, 2.0),
-    (Contender::Outboxd, 0.8),
-];
+/// The contenders whose drain rate is compared.
+const COMPARED: [Contender; 2] = [Contender::DebeziumExactlyOnce, Contender::Outboxd];
 
 /// Returns the connector's settings in addition to those of the same relay without transactions.
 pub fn connector_properties(contender: Contender, goal: Goal) -> String {
@@ -57,12 +54,8 @@ producer.retry.backoff.ms=1
 /// Writes the ratios of outboxd's exactly-once medians to those of the other contenders.
 pub fn write_table(text: &mut String, report: &Report) {
     let mut rows = String::new();
-    let mut write_row = |measure: &str, other: Contender, ratio: f64, target: &str, is_met| {
-        let (other, met) = (other.name(), if is_met { "yes" } else { "no" });
-        let _ = writeln!(
-            rows,
-            "| {measure} | {other} | {ratio:.2} | {target} | {met} |"
-        );
+    let mut write_row = |measure: &str, other: Contender, ratio: f64| {
+        let _ = writeln!(rows, "| {measure} | {} | {ratio:.2} |", other.name());
     };
     let ratio = |figure: &dyn Fn(Contender) -> Option<f64>, other: Contender| {
         Some(figure(Contender::OutboxdExactlyOnce)? / figure(other)?)
@@ -72,16 +65,10 @@ pub fn write_table(text: &mut String, report: &Report) {
             let runs = report.drains(shape.name, report.main_link(), contender);
             median(runs.iter().map(|run| run.per_second))
         };
-        for (other, target) in DRAIN_TARGETS {
+        for other in COMPARED {
             if let Some(ratio) = ratio(&rate, other) {
                 let measure = format!("Events/s, {}", shape.description);
-                write_row(
-                    &measure,
-                    other,
-                    ratio,
-                    &format!("at least {target}"),
-                    ratio >= target,
-                );
+                write_row(&measure, other, ratio);
             }
         }
     }
@@ -91,16 +78,10 @@ pub fn write_table(text: &mut String, report: &Report) {
     };
     let other = Contender::DebeziumExactlyOnce;
     if let Some(ratio) = ratio(&p50, other) {
-        write_row(
-            "p50 at 1,000 events/s",
-            other,
-            ratio,
-            "under 1",
-            ratio < 1.0,
-        );
+        write_row("p50 at 1,000 events/s", other, ratio);
     }
     if !rows.is_empty() {
-        text.push_str("\n| outboxd, exactly once | Compared with | Ratio | Target | Met |\n|---|---|---|---|---|\n");
+        text.push_str("\n| outboxd, exactly once | Compared with | Ratio |\n|---|---|---|\n");
         text.push_str(&rows);
     }
 }

@@ -1,16 +1,10 @@
-//! The results for tables with a status column, and their comparison with the targets.
+//! The results for tables with a status column.
 
 use std::fmt::{self, Write as _};
 
 use serde::Serialize;
 
 use crate::report::{format_number, format_with_range, median};
-
-/// The lowest acceptable throughput, relative to bare SQL.
-const MIN_RATE_RATIO: f64 = 0.75;
-/// The highest acceptable cost per event, relative to the plain backlog.
-const MAX_COST_RATIO: f64 = 1.3;
-const MAX_MEGABYTES: f64 = 64.0;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum Scenario {
@@ -65,15 +59,14 @@ impl fmt::Display for MappedResult {
     }
 }
 
-/// Appends a Markdown table of the figures, and one that compares their medians with the targets.
+/// Appends a Markdown table of the figures, and one of the ratios of their medians.
 pub fn write_tables(text: &mut String, results: &[MappedResult]) {
     if results.is_empty() {
         return;
     }
     let mut id_types: Vec<&str> = results.iter().map(|result| result.id_type).collect();
     id_types.dedup();
-    let mut targets =
-        "\n| Ids | Measure | Result | Target | Met |\n|---|---|--:|---|---|\n".to_owned();
+    let mut ratios = "\n| Ids | Measure | Ratio |\n|---|---|--:|\n".to_owned();
     text.push_str(
         "\n| Ids | Drained by | Events | Events/s | CPU | PostgreSQL CPU | Peak MB |\n|---|---|--:|---|---|---|---|\n",
     );
@@ -81,9 +74,9 @@ pub fn write_tables(text: &mut String, results: &[MappedResult]) {
         let runs = results.iter().filter(|result| result.id_type == id_type);
         let runs: Vec<&MappedResult> = runs.collect();
         write_figures(text, id_type, &runs);
-        write_targets(&mut targets, id_type, &runs);
+        write_ratios(&mut ratios, id_type, &runs);
     }
-    text.push_str(&targets);
+    text.push_str(&ratios);
 }
 
 fn write_figures(text: &mut String, id_type: &str, runs: &[&MappedResult]) {
@@ -103,7 +96,7 @@ fn write_figures(text: &mut String, id_type: &str, runs: &[&MappedResult]) {
     }
 }
 
-fn write_targets(text: &mut String, id_type: &str, runs: &[&MappedResult]) {
+fn write_ratios(text: &mut String, id_type: &str, runs: &[&MappedResult]) {
     type Cost = fn(&MappedResult) -> f64;
     let time: Cost = |run| 1.0 / run.per_second;
     let cpu: Cost = |run| run.cpu + run.postgres_cpu;
@@ -114,40 +107,15 @@ fn write_targets(text: &mut String, id_type: &str, runs: &[&MappedResult]) {
         };
         Some(median_of(scenario)? / median_of(Scenario::Plain)?)
     };
-    let mut write = |measure: &str, result: String, target: String, is_met: bool| {
-        let met = if is_met { "yes" } else { "no" };
-        let _ = writeln!(
-            text,
-            "| {id_type} | {measure} | {result} | {target} | {met} |"
-        );
-    };
-    if let Some(ratio) = relative_to_plain(Scenario::BareSql, time) {
-        let (result, target) = (format!("{ratio:.2}"), format!("at least {MIN_RATE_RATIO}"));
-        write(
-            "Throughput vs. bare SQL",
-            result,
-            target,
-            ratio >= MIN_RATE_RATIO,
-        );
-    }
     for (measure, scenario, cost) in [
+        ("Throughput vs. bare SQL", Scenario::BareSql, time),
         ("Time per event, large backlog", Scenario::Large, time),
         ("CPU per event, large backlog", Scenario::Large, cpu),
         ("Time per event, with history", Scenario::History, time),
         ("CPU per event, with history", Scenario::History, cpu),
     ] {
         if let Some(ratio) = relative_to_plain(scenario, cost) {
-            let (result, target) = (format!("{ratio:.2}"), format!("at most {MAX_COST_RATIO}"));
-            write(measure, result, target, ratio <= MAX_COST_RATIO);
+            let _ = writeln!(text, "| {id_type} | {measure} | {ratio:.2} |");
         }
-    }
-    if let Some(peak) = runs.iter().filter_map(|run| run.megabytes).reduce(f64::max) {
-        let (result, target) = (format!("{peak:.0}"), format!("under {MAX_MEGABYTES}"));
-        write(
-            "Highest peak memory (MB)",
-            result,
-            target,
-            peak < MAX_MEGABYTES,
-        );
     }
 }
