@@ -136,18 +136,20 @@ impl ListedTransform<'_> {
     }
 }
 
-/// Returns whether a class would be supported with the suffix `$Key` or `$Value`.
+/// Returns whether one of Kafka's classes would be supported with the suffix `$Key` or `$Value`.
 fn lacks_side(class: &str) -> bool {
-    const NAMES: [&str; 7] = [
-        ".ExtractField",
-        ".ExtractTopic",
-        ".HeaderFrom",
-        ".HoistField",
-        ".InsertField",
-        ".ReplaceField",
-        ".SetSchemaMetadata",
-    ];
-    NAMES.iter().any(|name| class.ends_with(name))
+    let name = class.strip_prefix("org.apache.kafka.connect.transforms.");
+    matches!(
+        name,
+        Some(
+            "ExtractField"
+                | "HeaderFrom"
+                | "HoistField"
+                | "InsertField"
+                | "ReplaceField"
+                | "SetSchemaMetadata"
+        )
+    )
 }
 
 fn read_insert_header(
