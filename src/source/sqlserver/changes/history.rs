@@ -2,7 +2,8 @@
 //!
 //! Deletions are ruled out only if the newest 100,000 changes have none and, unless the outbox is
 //! new, reach back to two hours before the gap. The capture job must be at most six minutes behind,
-//! and the table not partitioned, because removing a partition is not captured.
+//! and the table not partitioned, because removing a partition is not captured. The two hours allow
+//! one for daylight saving time in the gap's start, and one in the oldest change's time.
 
 use super::{CaptureInstance, CaptureProgress, ChangeLog};
 use crate::model::TableName;
