@@ -509,8 +509,8 @@ groups:
         # OutboxdRowsWait is the same alert for each polled table.
         expr: >-
           (outboxd_delay_seconds > 60 unless ignoring (table) outbox_lag_seconds)
-          and count_over_time((outboxd_delay_seconds > 60 unless ignoring (table) outbox_lag_seconds)[1m:5s])
-          == scalar(count_over_time(vector(1)[1m:5s]))
+          and count_over_time((outboxd_delay_seconds > 60 unless ignoring (table) outbox_lag_seconds)[75s:5s])
+          >= scalar(count_over_time(vector(1)[1m:5s]))
           unless on (cluster, job, namespace, connector)
           timestamp(ALERTS{alertstate="firing", alertname=~"OutboxdPoisonEvent|OutboxdSlotLost"}) > time() - 60
         labels: {severity: page}
@@ -526,8 +526,8 @@ groups:
       - alert: OutboxdRowsWait
         expr: >-
           (outbox_lag_seconds > 60)
-          and count_over_time((outbox_lag_seconds > 60)[1m:5s])
-          == scalar(count_over_time(vector(1)[1m:5s]))
+          and count_over_time((outbox_lag_seconds > 60)[75s:5s])
+          >= scalar(count_over_time(vector(1)[1m:5s]))
           unless on (cluster, job, namespace, connector)
           timestamp(ALERTS{alertstate="firing", alertname=~"OutboxdPoisonEvent|OutboxdSlotLost|OutboxdEventsLate"}) > time() - 60
         labels: {severity: page}
@@ -552,8 +552,8 @@ groups:
           and count_over_time((outboxd_ready == 0 unless outboxd_standby == 1
           unless ignoring (cause, severity, runbook) outboxd_problem{severity="info"} == 1
           or (outboxd_ready == 0 and changes(outboxd_reconnects_total[5m]) > 0
-          unless on (cluster, job, namespace, connector) outboxd_ready == 1))[5m:5s])
-          == scalar(count_over_time(vector(1)[5m:5s]))
+          unless on (cluster, job, namespace, connector) outboxd_ready == 1))[375s:5s])
+          >= scalar(count_over_time(vector(1)[5m:5s]))
           unless on (cluster, job, namespace, connector)
           timestamp(ALERTS{alertstate="firing", alertname=~"OutboxdPoisonEvent|OutboxdSlotLost|OutboxdEventsLate|OutboxdRowsWait"}) > time() - 60
         labels: {severity: page}
@@ -571,8 +571,8 @@ groups:
           (outboxd_slot_active == 0 unless outboxd_snapshot_running == 1
           unless ignoring (cause, severity, runbook) outboxd_problem{cause=~"table_awaited|table_missing"} > 0)
           and count_over_time((outboxd_slot_active == 0 unless outboxd_snapshot_running == 1
-          unless ignoring (cause, severity, runbook) outboxd_problem{cause=~"table_awaited|table_missing"} > 0)[5m:5s])
-          == scalar(count_over_time(vector(1)[5m:5s]))
+          unless ignoring (cause, severity, runbook) outboxd_problem{cause=~"table_awaited|table_missing"} > 0)[375s:5s])
+          >= scalar(count_over_time(vector(1)[5m:5s]))
           unless on (cluster, job, namespace, connector)
           timestamp(ALERTS{alertstate="firing", alertname=~"OutboxdPoisonEvent|OutboxdSlotLost|OutboxdEventsLate|OutboxdRowsWait|OutboxdNotReady"}) > time() - 60
         labels: {severity: page}
@@ -595,8 +595,8 @@ groups:
           and count_over_time((time() - outboxd_last_progress_timestamp_seconds > 120
           and outboxd_slot_confirmed_lag_bytes > 16 * 1024^2
           unless outboxd_standby == 1
-          unless ignoring (cause, severity, runbook) outboxd_problem{cause=~"table_awaited|table_missing"} > 0)[5m:5s])
-          == scalar(count_over_time(vector(1)[5m:5s]))
+          unless ignoring (cause, severity, runbook) outboxd_problem{cause=~"table_awaited|table_missing"} > 0)[375s:5s])
+          >= scalar(count_over_time(vector(1)[5m:5s]))
           unless on (cluster, job, namespace, connector)
           timestamp(ALERTS{alertstate="firing", alertname=~"OutboxdPoisonEvent|OutboxdSlotLost|OutboxdEventsLate|OutboxdRowsWait|OutboxdNotReady|OutboxdSlotInactive"}) > time() - 60
         labels: {severity: page}

@@ -1387,3 +1387,17 @@ tests:
           - {labels: '{alertname="OutboxdSafeWalLow"}', value: 1}
           - {labels: '{alertname="OutboxdGapOpen"}', value: 1}
           - {labels: '{alertname="OutboxdDown"}', value: 1}
+  - name: "Failed scrapes do not keep a general page from firing"
+    interval: 10s
+    input_series:
+      - series: 'outboxd_ready{connector="claims",instance="a"}'
+        values: '0x20 stale 0x22 stale 0x22'
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing",alertname="OutboxdNotReady"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="OutboxdNotReady"}', value: 1}
+      - expr: group by (alertname) (ALERTS{alertstate="firing",alertname="OutboxdNotReady"})
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="OutboxdNotReady"}', value: 1}

@@ -2,14 +2,15 @@
 //!
 //! The template states each general page as a plain condition with a `for` period. Adding `unless`
 //! to that would restart the period when the specific page ends, and nothing would page meanwhile.
-//! The period therefore becomes a subquery, which has no state. If the series `ALERTS` is missing
-//! or its labels do not match, nothing is silenced.
+//! The period therefore becomes a subquery, which has no state. It sees every scrape, unlike `for`,
+//! so its window is a quarter longer: a failed scrape must not begin the period again. If the series
+//! `ALERTS` is missing or its labels do not match, nothing is silenced.
 
 /// The template's comment that precedes the general pages, which are ordered from most specific.
 const HEADING: &str = "# The general pages.";
 
 /// The pages that say why delivery has stopped. Another page, such as that of an open gap, can fire
-/// while events are delivered, and would hide an outage that follows it.
+/// while events are on time, and would hide an outage that follows it.
 const SPECIFIC_PAGES: &str = "OutboxdPoisonEvent|OutboxdSlotLost";
 
 const RULE_START: &str = "- alert: ";
@@ -36,6 +37,7 @@ fn rewrite_rule(rule: &str, silencers: &str) -> Option<String> {
     let (head, rest) = rule.split_once("expr: ")?;
     let (condition, rest) = rest.split_once("\n        for: ")?;
     let (period, tail) = rest.split_once('\n')?;
+    let window = period.strip_suffix('m')?.parse::<u32>().ok()? * 75;
     let condition = condition.trim_start_matches(">-").trim_start();
 
     // After a restart of Prometheus, a query still finds the last sample of an alert that has ended
@@ -43,10 +45,26 @@ fn rewrite_rule(rule: &str, silencers: &str) -> Option<String> {
     Some(format!(
         r#"{head}expr: >-
           ({condition})
-          and count_over_time(({condition})[{period}:5s])
-          == scalar(count_over_time(vector(1)[{period}:5s]))
+          and count_over_time(({condition})[{window}s:5s])
+          >= scalar(count_over_time(vector(1)[{period}:5s]))
           unless on (<<connector>>)
           timestamp(ALERTS{{alertstate="firing", alertname=~"{silencers}"}}) > time() - 60
 {tail}"#
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::alerts::default_rules;
+    use super::HEADING;
+
+    #[test]
+    fn every_general_page_is_rewritten() {
+        let rules = default_rules();
+        let (_, general) = rules.split_once(HEADING).unwrap();
+        assert_eq!(
+            general.matches("- alert: ").count(),
+            general.matches("ALERTS{").count()
+        );
+    }
 }

@@ -48,6 +48,8 @@ fn shortened_rules(limits: &[&str]) -> String {
         ("for: 1m", "for: 0s"),
         ("[5m:5s]", "[1s:1s]"),
         ("[1m:5s]", "[1s:1s]"),
+        ("[375s:5s]", "[1s:1s]"),
+        ("[75s:5s]", "[1s:1s]"),
         // In tests, outboxd polls the slot every second, but load can delay a poll.
         ("[30m]", "[12s]"),
         ("[1h]", "[12s]"),

@@ -29,7 +29,13 @@ impl Site {
 
     /// The general pages are never pending, so here they fire without their five minutes.
     pub(super) async fn start_for_incidents(services: Services) -> Self {
-        Self::start_with(services, &RULES.replace("[5m:5s]", "[1s:1s]")).await
+        Self::start_with(
+            services,
+            &RULES
+                .replace("[5m:5s]", "[1s:1s]")
+                .replace("[375s:5s]", "[1s:1s]"),
+        )
+        .await
     }
 
     async fn start_with(services: Services, rules: &str) -> Self {
