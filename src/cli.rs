@@ -74,8 +74,8 @@ struct Cli {
     /// Format of the log written to standard error. Set OUTBOXD_LOG=debug for more detail.
     #[arg(long, value_enum, default_value_t, global = true)]
     log_format: LogFormat,
-    /// On a terminal, also list the checks that have passed, and shorten nothing. Redirected output
-    /// is always complete.
+    /// On a terminal, also list the checks that have passed or whose result is unknown. Redirected
+    /// output is always complete.
     #[arg(long, global = true)]
     verbose: bool,
     #[command(subcommand)]

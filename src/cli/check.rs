@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::config_args::{ConfigArgs, LoadError};
-use super::terminal::{Diagnostic, Screen, TerminalReport, Tone};
+use super::terminal::{Diagnostic, Screen, TerminalReport, Tone, escape_controls};
 use super::verdict::{CommandVerdict, InstanceArgs, describe};
 use super::{Exit, Terminal, block_on, print_data, print_error, print_line, traces};
 use crate::config::ConfigFinding;
@@ -83,7 +83,8 @@ impl CheckArgs {
             }
 
             let name = loaded.config.name.clone();
-            let verdict = self.instance.ask(&loaded.config, &self.sources);
+            let mut verdict = self.instance.ask(&loaded.config, &self.sources);
+            verdict.leave_to_findings(&findings);
             if self.json {
                 print_json(Some(name), &origin, &findings, &verdict);
             } else if let Some(screen) = Screen::stdout() {
@@ -208,6 +209,9 @@ pub(super) fn report_findings(subject: &str, findings: &[Finding]) -> TerminalRe
     for finding in findings {
         match finding.severity {
             Severity::Ok => passed.push(format!("ok: {}", spell(finding.what.clone()))),
+            Severity::Unknown if finding.cause.is_none() => {
+                report.inconclusive.push(to_diagnostic(finding));
+            }
             _ => report.problems.push(to_diagnostic(finding)),
         }
     }
@@ -237,13 +241,13 @@ pub(super) fn to_diagnostic(finding: &Finding) -> Diagnostic {
 
 fn print_text(findings: &[Finding], verdict: &CommandVerdict) {
     for finding in findings {
-        print_line(&format_finding(finding));
+        print_line(&escape_controls(&format_finding(finding)));
     }
 
     // After a failure, it is no news that no instance is known to be delivering.
     let has_news = !verdict.is_unknown() || verdict.reported().next().is_some();
     if has_news || !findings.iter().any(Finding::is_failure) {
-        print_line(&format_verdict(verdict));
+        print_line(&escape_controls(&format_verdict(verdict)));
     }
     print_line(&format_summary(findings, verdict));
 }
@@ -339,7 +343,7 @@ fn format_summary(findings: &[Finding], verdict: &CommandVerdict) -> String {
         count(Severity::Warning),
     );
     let conclusion = match (errors, waits) {
-        (0, 0) if pages > 0 => {
+        (0, 0) if verdict.exit() == Exit::Failed => {
             "`outboxd run` can start, but the running instance needs attention now."
         }
         (0, _) if changes_deletes(findings) => {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::config_args::ConfigArgs;
-use super::terminal::{Detail, Diagnostic, Screen, TerminalReport, Tone};
+use super::terminal::{Diagnostic, Screen, TerminalReport, Tone};
 use super::{Exit, print_error, print_line, print_verbatim};
 use crate::config::{self, ExplainedProperty, FileExplanation, PropertyStatus};
 use crate::model::quantity;
@@ -75,7 +75,7 @@ impl ExplainArgs {
     }
 }
 
-/// Builds the report for a terminal. Beside errors, everything else is optional.
+/// Builds the report for a terminal.
 fn report_file(file: &Path, explanation: &FileExplanation) -> TerminalReport {
     let subject = if file.as_os_str().is_empty() {
         "The configuration".to_owned()
@@ -126,12 +126,7 @@ fn report_file(file: &Path, explanation: &FileExplanation) -> TerminalReport {
         paragraphs.push(spell(format!("Differences from Debezium:\n- {list}")));
     }
 
-    let text = paragraphs.join("\n\n");
-    report.details.push(if explanation.problems.is_empty() {
-        Detail::Essential(text)
-    } else {
-        Detail::Optional(text)
-    });
+    report.details.push(paragraphs.join("\n\n"));
     report
 }
 

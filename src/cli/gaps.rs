@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 
 use super::config_args::ConnectorArgs;
 use super::events::records::escape_line;
-use super::terminal::{Detail, Diagnostic, Screen, TerminalReport, Tone};
+use super::terminal::{Diagnostic, Screen, TerminalReport, Tone};
 use super::{Exit, print_error, print_line, run_command};
 use crate::config::Settings;
 use crate::driver::{self, CommandError};
@@ -156,7 +156,7 @@ fn report_gaps(
         }
     }
 
-    report.details = describe_closed(gaps).map(Detail::Essential).collect();
+    report.details = describe_closed(gaps).collect();
     report
 }
 

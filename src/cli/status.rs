@@ -9,7 +9,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::config_args::ConfigArgs;
-use super::terminal::{Diagnostic, Screen, TerminalReport, Tone};
+use super::terminal::{Diagnostic, Screen, TerminalReport, Tone, escape_controls};
 use super::verdict::{InstanceArgs, describe};
 use super::{Exit, Terminal, print_data, print_line, print_verbatim, run_command};
 use crate::config::Connector;
@@ -93,6 +93,14 @@ impl StatusArgs {
             verdict.blockers = summary.blockers;
         }
 
+        // An error keeps its paragraph, which has a fix of its own.
+        summary.details.remarks.retain(|remark| match remark {
+            Remark::Finding(finding) if !finding.is_failure() => !finding
+                .cause
+                .is_some_and(|cause| verdict.is_shown_as_blocker(cause.name())),
+            _ => true,
+        });
+
         let upgrade = summary.upgrade.filter(|_| self.for_upgrade);
         let is_healthy = summary.is_healthy
             && unread_events.is_none()
@@ -137,7 +145,7 @@ impl StatusArgs {
         } else {
             print_line(&format_args!("verdict         {}", verdict.headline()));
             print_line(&format_args!("{}\n", progress.to_details()));
-            print_line(&summary.details);
+            print_line(&escape_controls(&summary.details.to_string()));
             if let Some(text) = unread_events {
                 print_line(&format_args!("\n{text}"));
             }

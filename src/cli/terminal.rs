@@ -13,6 +13,6 @@ mod tests;
 mod text;
 
 pub(super) use markdown::render_markdown;
-pub(super) use report::{Detail, Diagnostic, TerminalReport};
+pub(super) use report::{Diagnostic, TerminalReport};
 pub(super) use screen::{Screen, Tone, escape_controls, set_verbose};
 pub(super) use text::{render_error, render_help, render_item, render_text};

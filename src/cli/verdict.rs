@@ -14,11 +14,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::config_args::ConfigArgs;
+use super::events::records::escape_line;
 use super::http_client::http_get;
-use super::terminal::{Diagnostic, Tone};
+use super::terminal::{Diagnostic, Tone, escape_controls};
 use super::{Exit, connector_info};
 use crate::clock;
 use crate::config::{Connector, Environment};
+use crate::model::finding::{Finding, Severity};
 use crate::model::{
     BacklogTrend, Blocker, Cause, Fix, OldestEvent, Problem, ProblemSeverity, SlotName, format_age,
     shell_word,
@@ -138,6 +140,8 @@ pub(super) struct CommandVerdict {
     reported: Vec<ProblemView>,
     /// The problems that the command has found, and prints in its own words.
     found: Vec<ProblemView>,
+    /// The causes that the command's findings describe. Unlike `found`, they do not affect the verdict.
+    described: Vec<&'static str>,
     /// The reason why it is unknown whether events are being delivered.
     doubt: Option<String>,
     pub(super) blockers: Vec<BlockerView>,
@@ -156,6 +160,7 @@ impl CommandVerdict {
         Self {
             reported: Vec::new(),
             found: Vec::new(),
+            described: Vec::new(),
             doubt: Some(reason),
             blockers: Vec::new(),
             is_reading: false,
@@ -211,6 +216,7 @@ impl CommandVerdict {
             activity: InstanceActivity::find(body, &own.name).filter(|_| !is_standby),
             reported,
             found: Vec::new(),
+            described: Vec::new(),
             other_replica: connector.other_replica,
             doubt,
         }
@@ -242,11 +248,47 @@ impl CommandVerdict {
         }
     }
 
+    /// Leaves out of the text what the instance reports, if one of these findings says the same.
+    pub(super) fn leave_to_findings(&mut self, findings: &[Finding]) {
+        // Any other warning may be about another matter than a page with its cause.
+        let is_same_problem = |finding: &Finding, cause: Cause| {
+            finding.is_failure()
+                || finding.severity == Severity::Warning
+                    && (cause.severity() == ProblemSeverity::Warn
+                        || matches!(cause, Cause::RowsLate | Cause::RowFailed))
+        };
+        let causes = findings.iter().filter_map(|finding| {
+            let cause = finding.cause?;
+            is_same_problem(finding, cause).then(|| cause.name())
+        });
+        self.described = causes.collect();
+
+        let described = &self.described;
+        self.blockers
+            .retain(|blocker| !described.contains(&blocker.cause.as_str()));
+    }
+
+    /// Returns whether a blocker stands for this cause. It also explains why a running instance is late.
+    pub(super) fn is_shown_as_blocker(&self, cause: &str) -> bool {
+        let is_lateness = [Cause::EventsLate, Cause::RowsLate]
+            .map(Cause::name)
+            .contains(&cause);
+        let mut blockers = self.blockers.iter();
+        blockers.any(|blocker| blocker.cause == cause || is_lateness && !self.is_stopped)
+    }
+
+    fn other_problems(&self) -> impl Iterator<Item = &ProblemView> {
+        self.reported()
+            .filter(|problem| !problem.has_blocker && !self.is_shown_as_blocker(&problem.cause))
+    }
+
     /// Describes the blockers, and the instance's problems other than theirs.
     pub(super) fn paragraphs(&self) -> impl Iterator<Item = String> {
-        let others = self.reported().filter(|problem| !problem.has_blocker);
-        let others = others.map(|problem| spell(describe(problem)));
-        self.blockers.iter().map(describe_blocker).chain(others)
+        let others = self
+            .other_problems()
+            .map(|problem| spell(describe(problem)));
+        let paragraphs = self.blockers.iter().map(describe_blocker).chain(others);
+        paragraphs.map(|paragraph| escape_controls(&paragraph))
     }
 
     /// Returns the same as [`Self::paragraphs`], for a terminal.
@@ -262,8 +304,7 @@ impl CommandVerdict {
                 ..Diagnostic::new(Tone::Bad, "blocker", text)
             }
         });
-        let others = self.reported().filter(|problem| !problem.has_blocker);
-        blockers.chain(others.map(to_diagnostic))
+        blockers.chain(self.other_problems().map(to_diagnostic))
     }
 
     /// Returns the tone of [`Self::headline`].
@@ -290,6 +331,7 @@ impl CommandVerdict {
         self.reported.iter().filter(|problem| {
             problem.severity > ProblemSeverity::Info
                 && self.found.iter().all(|it| it.cause != problem.cause)
+                && !self.described.contains(&problem.cause.as_str())
         })
     }
 
@@ -387,7 +429,7 @@ fn name_blocker(blocker: &BlockerView) -> String {
         destination,
         ..
     } = &blocker.event;
-    let mut text = format!("event {id} in {table}");
+    let mut text = format!("event {} in {table}", escape_line(id));
     if let Some(destination) = destination {
         text += &format!(", for {destination:?}");
     }

@@ -210,7 +210,7 @@ impl SourceDriver for PolledDriver<'_> {
         let (Some([id]), None) = (target.events.as_deref(), &target.position) else {
             return Err(CommandError::usage(
                 "the outbox table is polled (outboxd.source.mode=poll), so skip takes one --id and no position; \
-                 `outboxd dead discard FILE` takes several",
+                 `outboxd dead discard` takes several",
             ));
         };
         let rows = self.dead_rows().await?;

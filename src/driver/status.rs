@@ -99,11 +99,13 @@ impl Summary {
         }
 
         let bound = if has_more { " or more" } else { "" };
-        let events = quantity(events, "event", "events");
-        let field = Field::new(
-            "pending",
-            format!("{events}{bound}, including the unsent existing rows"),
-        );
+        let value = if events == 0 && has_more {
+            "unknown: the unsent existing rows cannot be counted from here".to_owned()
+        } else {
+            let events = quantity(events, "event", "events");
+            format!("{events}{bound}, including the unsent existing rows")
+        };
+        let field = Field::new("pending", value);
         match self
             .details
             .fields

@@ -1,7 +1,7 @@
 //! `outboxd find`: shows the state of events and, if the broker can be read, their offsets.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -10,12 +10,12 @@ use super::audit::progress::with_progress;
 use super::records::escape_line;
 use super::timestamp::timestamp_parser;
 use crate::cli::config_args::ConfigArgs;
-use crate::cli::terminal::{Detail, Screen, TerminalReport, Tone, render_item};
+use crate::cli::terminal::{Screen, TerminalReport, Tone, escape_controls, render_item};
 use crate::cli::verdict::{CommandVerdict, InstanceArgs};
 use crate::cli::{Exit, print_data, print_error, print_line, try_block_on};
 use crate::config::Connector;
 use crate::driver;
-use crate::model::{format_millis, quantity};
+use crate::model::{format_millis, quantity, registered_name};
 use crate::relay::{
     AvroValues, EventSearch, EventState, Failure, LocatedEvent, Selection, WrittenRow,
 };
@@ -24,7 +24,8 @@ use crate::spelling::spell;
 /// `outboxd find`
 #[derive(Debug, Args)]
 pub(in crate::cli) struct FindArgs {
-    /// Connector configuration file. By default, all connectors of `outboxd run` are searched.
+    /// Connector configuration file. By default, all connectors of `outboxd run` are searched, and all
+    /// arguments are ids.
     #[arg(value_name = "FILE")]
     connector: Option<PathBuf>,
     /// Ids of the events to find.
@@ -53,13 +54,15 @@ pub(in crate::cli) struct FindArgs {
 
 impl FindArgs {
     pub(in crate::cli) fn execute(mut self) -> Exit {
-        // A single positional argument is an id; the configuration is then located automatically.
-        if self.ids.is_empty() && self.aggregates.is_empty() {
-            let Some(id) = self.connector.take() else {
+        if self.aggregates.is_empty() {
+            let is_id = |first: &mut PathBuf| self.ids.is_empty() || !names_connector(first);
+            if let Some(id) = self.connector.take_if(is_id) {
+                self.ids.insert(0, id.to_string_lossy().into_owned());
+            }
+            if self.ids.is_empty() {
                 let message = "no event specified: pass an ID or --aggregate KEY";
                 return print_error(&message, Exit::Usage);
-            };
-            self.ids = vec![id.to_string_lossy().into_owned()];
+            }
         }
 
         let mut is_found = false;
@@ -148,7 +151,9 @@ impl FindArgs {
             print_data(&format_event(event, values, screen));
             match (event.state.describe().map(spell), screen) {
                 (Some(clause), Some(screen)) => Screen::print(&render_item(screen, 3, &clause)),
-                (Some(clause), None) => print_data(&format_args!("   {clause}")),
+                (Some(clause), None) => {
+                    print_data(&format_args!("   {}", escape_controls(&clause)))
+                }
                 (None, _) => {}
             }
             print_data(&"");
@@ -161,6 +166,14 @@ impl FindArgs {
                 .for_each(|paragraph| print_data(&paragraph));
         }
     }
+}
+
+/// Returns whether the first of several arguments is a connector. A misspelt file must not become an id.
+fn names_connector(argument: &Path) -> bool {
+    let extension = argument.extension().and_then(|text| text.to_str());
+    argument.exists()
+        || registered_name(argument).is_some()
+        || matches!(extension, Some("json" | "properties" | "yaml" | "yml"))
 }
 
 /// Builds the opening for a terminal: the number of events in each state, and what they wait for.
@@ -188,7 +201,7 @@ fn report_states(events: &[LocatedEvent], verdict: &CommandVerdict) -> TerminalR
 
     if events.iter().any(|event| event.state.is_pending()) {
         report.problems.extend(verdict.diagnostics());
-        report.details.push(Detail::Essential(verdict.headline()));
+        report.details.push(verdict.headline());
     }
     report
 }
@@ -252,7 +265,7 @@ fn format_event(
         }
         None => "(row deleted)".to_owned(),
     };
-    let mut lines = vec![format!("{} {row}", event.id)];
+    let mut lines = vec![format!("{} {row}", escape_line(&event.id))];
     for location in &event.places {
         let sent_at = location.timestamp.and_then(format_millis);
         let sent_at = sent_at.map_or(String::new(), |sent_at| format!(", {sent_at}"));

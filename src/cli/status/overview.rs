@@ -1,7 +1,7 @@
 //! Arranges a source's status for a terminal: its problems first, and then its fields.
 
 use crate::cli::check;
-use crate::cli::terminal::{Detail, Diagnostic, TerminalReport};
+use crate::cli::terminal::{Diagnostic, TerminalReport};
 use crate::driver::{Details, Field, Remark, TableFields};
 use crate::model::ProblemSeverity;
 use crate::model::finding::{Finding, Severity};
@@ -13,13 +13,8 @@ pub(super) fn add_details(report: &mut TerminalReport, details: &Details) {
         tables => fold_tables(tables),
     };
     fields.extend_from_slice(&details.fields);
-    for field in fields {
-        let line = spell(field.to_string());
-        report.details.push(match field.is_minor {
-            true => Detail::Optional(line),
-            false => Detail::Essential(line),
-        });
-    }
+    let lines = fields.iter().map(|field| spell(field.to_string()));
+    report.details.extend(lines);
 
     let remarks = details.remarks.iter();
     report.problems.extend(remarks.map(to_diagnostic));
@@ -91,7 +86,7 @@ mod tests {
     fn each_remark_has_its_own_severity_in_a_failing_report() {
         let late = Finding::warning("Late.", advice("start it")).with_cause(Cause::RowsLate);
         let details = Details {
-            fields: vec![Field::minor("slot", "s")],
+            fields: vec![Field::new("slot", "s")],
             remarks: vec![
                 Remark::Finding(Finding::unknown("Routine.", advice("do nothing"))),
                 Remark::Prose(Severity::Warning, "Unverified.".to_owned()),
@@ -120,7 +115,7 @@ mod tests {
             counts: vec![Field::new("pending", pending)],
             instances: [Field::new("published by", "x")]
                 .into_iter()
-                .chain(standby.map(|name| Field::minor("standby", name)))
+                .chain(standby.map(|name| Field::new("standby", name)))
                 .collect(),
         };
         let fields = fold_tables(&[table("a", "1 row", None), table("b", "2 rows", Some("y"))]);

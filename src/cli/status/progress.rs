@@ -71,11 +71,8 @@ impl Progress {
             instance.map(describe_rate)
         };
 
-        // Only the instance knows these, and the verdict already says if it does not respond.
-        let from_instance = |name, value: Option<String>| match value {
-            Some(value) => Field::new(name, value),
-            None => Field::minor(name, "unknown"),
-        };
+        let from_instance =
+            |name, value: Option<String>| Field::new(name, value.as_deref().unwrap_or("unknown"));
         let mut fields = vec![
             from_instance("delivering", self.describe_delivery().map(str::to_owned)),
             Field::new("delay", self.describe_delay()),

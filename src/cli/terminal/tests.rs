@@ -102,7 +102,7 @@ fn sql_commands_and_data_are_not_wrapped() {
 fn control_characters_are_shown_instead_of_obeyed() {
     let hostile = "a\u{1b}[2J\u{9b}\r\u{202e}b";
     let mut report = TerminalReport::new(Tone::Bad, hostile.to_owned());
-    report.details.push(Detail::Essential(hostile.to_owned()));
+    report.details.push(hostile.to_owned());
     for fix in [Fix::Do, Fix::Sql] {
         report.problems.push(Diagnostic {
             fix: Some(fix(hostile.to_owned())),
@@ -146,28 +146,30 @@ fn report_has_its_verdict_then_errors_then_one_line_for_the_rest() {
 }
 
 #[test]
-fn healthy_report_fits_twelve_rows_and_names_each_unknown_result() {
-    let mut problems = Vec::from_iter((0..4).map(|_| diagnostic(Tone::Neutral, "unknown")));
-    problems.push(diagnostic(Tone::Warning, "warning"));
-    let report = report(Tone::Good, problems);
+fn every_problem_keeps_its_text_and_its_fix() {
+    let problems = (0..8).map(|_| diagnostic(Tone::Warning, "warning"));
+    let text = report(Tone::Good, problems.collect()).render(plain(80));
 
-    for width in [80, 120] {
-        let text = report.render(plain(width));
-        assert!(text.lines().count() <= 12, "{text}");
-        assert!(text.lines().all(|row| measure_text_width(row) <= width));
-        assert_eq!(text.matches("unknown: some words").count(), 4);
-        assert!(text.contains("at last"), "{text}");
-        assert!(text.ends_with("(--verbose shows everything)"), "{text}");
-    }
+    assert!(text.lines().all(|row| measure_text_width(row) <= 80));
+    assert_eq!(text.matches("words").count(), 8 * 13, "{text}");
+    assert_eq!(text.matches("last").count(), 8, "{text}");
 }
 
 #[test]
-fn warnings_do_not_push_a_fix_off_the_screen() {
-    let mut problems = Vec::from_iter((0..8).map(|_| diagnostic(Tone::Warning, "warning")));
-    problems.push(diagnostic(Tone::Bad, "error"));
-    let text = report(Tone::Bad, problems).render(plain(80));
-    assert!(text.lines().count() <= 22, "{text}");
-    assert_eq!(text.matches("at last").count(), 1, "{text}");
+fn inconclusive_checks_are_counted_apart_from_those_that_passed() {
+    let mut report = report(Tone::Good, Vec::new());
+    report.inconclusive = vec![diagnostic(Tone::Neutral, "unknown")];
+    assert_eq!(
+        report.render(plain(80)),
+        "✓ the verdict\n\n? 1 check has an unknown result (--verbose lists them)\n\
+         ✓ 2 checks passed (--verbose lists them)"
+    );
+
+    let text = report.render(Screen {
+        is_verbose: true,
+        ..plain(200)
+    });
+    assert!(text.contains("unknown: some") && text.contains("at last"));
 }
 
 #[test]

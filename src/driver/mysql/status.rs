@@ -46,8 +46,8 @@ fn to_fields(headroom: &Headroom) -> Vec<Field> {
         (None, _) => "unlimited or unknown".to_owned(),
     };
     vec![
-        Field::minor("binlog", format!("from {oldest_file} to {end}")),
+        Field::new("binlog", format!("from {oldest_file} to {end}")),
         Field::new("unread binlog", lag),
-        Field::minor("retention", retention),
+        Field::new("retention", retention),
     ]
 }

@@ -220,7 +220,7 @@ impl TableStatus {
         instances.extend(
             standbys
                 .iter()
-                .map(|it| Field::minor("standby", it.to_text())),
+                .map(|it| Field::new("standby", it.to_text())),
         );
 
         TableFields {

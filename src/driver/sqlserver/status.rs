@@ -90,7 +90,7 @@ impl ChangesStatus {
             let table = item.table.as_deref().unwrap_or("unknown");
             let (instance, start) = (&item.capture_instance, &item.start_lsn);
             let value = format!("{instance} for {table}, starting at {start}");
-            Field::minor("change table", value)
+            Field::new("change table", value)
         });
         let captured = match (&self.captured_lsn, self.captured_seconds_ago) {
             (Some(lsn), Some(age)) => format!("up to {lsn}, committed {age} s ago"),
@@ -104,12 +104,12 @@ impl ChangesStatus {
         let mut fields = Vec::from_iter(tables);
         fields.extend([
             Field::new("read by", describe_reader(self.active)),
-            Field::minor("captured", captured),
+            Field::new("captured", captured),
             Field::new("delivered", delivered),
             Field::new("pending", self.format_pending()),
         ]);
         if let Some(seconds) = self.retention_seconds {
-            fields.push(Field::minor("retention", format!("{} h", seconds / 3600)));
+            fields.push(Field::new("retention", format!("{} h", seconds / 3600)));
         }
         Details {
             fields,

@@ -20,8 +20,6 @@ pub(crate) struct Details {
 pub(crate) struct Field {
     pub(crate) name: &'static str,
     pub(crate) value: String,
-    /// Whether it only matters to somebody who is investigating.
-    pub(crate) is_minor: bool,
 }
 
 /// The fields of one polled table.
@@ -45,16 +43,7 @@ impl Field {
         Self {
             name,
             value: value.into(),
-            is_minor: false,
         }
-    }
-
-    pub(crate) fn minor(name: &'static str, value: impl Into<String>) -> Self {
-        Self::new(name, value).minor_if(true)
-    }
-
-    pub(crate) fn minor_if(self, is_minor: bool) -> Self {
-        Self { is_minor, ..self }
     }
 }
 

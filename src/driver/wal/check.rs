@@ -167,8 +167,11 @@ async fn check_expected_gaps(
     survey: &Survey,
 ) -> Result<Vec<Finding>, Failure> {
     let forecast = GapForecast::of_wal(database, survey).await?;
-    // A bypass that continues has a finding of its own, with the fix.
-    let ended = forecast.expected.iter().filter(|gap| !gap.is_ongoing());
+
+    // A bypass that continues has a finding of its own, with the fix, and so has a lost slot.
+    let is_slot_lost = survey.situation.awaits_resumption();
+    let is_reported = |gap: &ExpectedGap| gap.is_ongoing() || is_slot_lost && gap.is_gap();
+    let ended = forecast.expected.iter().filter(|gap| !is_reported(gap));
     Ok(ended.map(ExpectedGap::finding).collect())
 }
 

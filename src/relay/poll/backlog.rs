@@ -103,13 +103,16 @@ impl BacklogReport {
         let mut findings = self.unsendable.clone();
         findings.extend(dead_rows_finding(table, backlog.dead, polling));
         if self.rejected > 0 {
-            findings.push(Finding::warning(
-                format!(
-                    "Rejected rows in table {name}: {}. Each is retried{blocked_note}.",
-                    self.rejected
-                ),
-                advice("see the table's error column or outboxd's log for the reason"),
-            ));
+            findings.push(
+                Finding::warning(
+                    format!(
+                        "Rejected rows in table {name}: {}. Each is retried{blocked_note}.",
+                        self.rejected
+                    ),
+                    advice("see the table's error column or outboxd's log for the reason"),
+                )
+                .with_cause(Cause::RowsRejected),
+            );
         }
         if self.is_late() {
             let fix = "release any blocker that outboxd status names, and start outboxd if it is not running; \
@@ -171,8 +174,9 @@ pub(super) fn dead_rows_finding(
     };
     (count > 0).then(|| Finding::warning(
         format!("Dead rows in table {}: {count}. Each {cause} and will not be retried{}.", table.name(), blocked_note(polling.on_refusal)),
-        advice("inspect them with outboxd dead list FILE, then send them with outboxd dead retry FILE --all, or run outboxd dead discard FILE"),
-    ))
+        advice("inspect them with `outboxd dead list FILE`, then send them with `outboxd dead retry FILE --all`, \
+                or give up the dead rows of all tables with `outboxd dead discard FILE --all --reason 'cannot be sent'`"),
+    ).with_cause(Cause::RowsDead))
 }
 
 pub(super) fn failed_search(table: &TableMapping, error: &DatabaseError) -> Finding {

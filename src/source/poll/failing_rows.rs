@@ -9,7 +9,7 @@ use async_trait::async_trait;
 
 use super::{Backlog, Narrowing, RowId, TableMapping};
 use crate::model::finding::Finding;
-use crate::model::{Cause, advice};
+use crate::model::{Cause, advice, shell_word};
 use crate::source::{DatabaseError, RowFailure};
 
 type Result<T> = std::result::Result<T, DatabaseError>;
@@ -77,7 +77,11 @@ impl FailingRow {
             table.name(),
             self.describe()
         );
-        let fix = "correct the row or the expression, or discard the row with outboxd dead discard FILE --id ID";
+        let fix = format!(
+            "correct the row or the expression, or discard the row with \
+             `outboxd dead discard FILE --id={} --reason 'cannot be sent'`",
+            shell_word(&self.event)
+        );
         Finding::hazard(message, advice(fix)).with_cause(Cause::RowFailed)
     }
 }

@@ -8,6 +8,7 @@ use serde_json::{Deserializer, Value};
 use super::message_options::connector;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
+use crate::support::missing_events::run_as_printed;
 use crate::support::on_call::OnCall;
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
@@ -90,6 +91,46 @@ async fn status_and_find_take_all_connectors_whatever_their_ids() {
     assert_eq!(ask(&["status"], "pending_events"), [1, 1]);
     assert_eq!(ask(&["find", "7"], "id"), ["7"]);
     assert_eq!(ask(&["find", &uuid], "state"), ["pending"]);
+    assert_eq!(ask(&["find", "7", &uuid], "id"), ["7", &uuid]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_row_is_reported_once_with_commands_that_work() {
+    const ID: &str = "7\u{1b}[2J";
+    let (database, setup) = blocked_connector().await;
+    let kill_row = "UPDATE outbox SET attempts = 1000, processed_at = NULL";
+    let rename = format!("ALTER TABLE outbox ALTER event_id TYPE text USING '{ID}'");
+    database.execute(&rename).await;
+    database.execute(kill_row).await;
+
+    let outboxd = setup.start().await;
+    let address = outboxd.wait_for_http_address().await;
+    let on_call = OnCall {
+        setup: &setup,
+        outboxd: &outboxd,
+    };
+    on_call.wait_for_blocker(ID).await;
+
+    let arguments = ["--http", &address];
+    let [status, check] = ["status", "check"].map(|command| {
+        let piped = setup.run_command(command, &arguments);
+        assert!(!piped.stdout.contains('\u{1b}'), "{piped}");
+
+        for output in [&piped, &setup.run_on_terminal(200, command, &arguments)] {
+            assert_eq!(output.stdout.matches("dead list").count(), 1, "{output}");
+        }
+        piped.stdout
+    });
+
+    let pending = "SELECT count(*)::text FROM outbox WHERE processed_at IS NULL";
+    let (_, rest) = status.split_once("up: outboxd ").expect(&status);
+    run_as_printed(rest.lines().next().unwrap()).assert_exit(0, &[]);
+    assert_eq!(database.query_text(pending).await.unwrap(), "0");
+
+    database.execute(kill_row).await;
+    let discard = check.split('`').find(|code| code.contains("dead discard"));
+    run_as_printed(discard.expect(&check).trim_start_matches("outboxd ")).assert_exit(0, &[]);
+    assert_eq!(database.query_text(pending).await.unwrap(), "0");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -194,7 +194,7 @@ async fn apply_creates_missing_objects_and_reports_existing_ones() {
     assert!(output.stderr.contains("was in use"), "{output}");
     setup
         .run_command("check", &[])
-        .assert_exit(3, &["was in use", "pg_create_logical_replication_slot"]);
+        .assert_exit(3, &["was in use", "--apply --resume"]);
     assert_eq!(database.slot_column("slot_name").await, None);
     drop_role(&database, &role).await;
 }

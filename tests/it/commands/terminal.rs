@@ -1,30 +1,26 @@
-//! On a terminal, reports start with their verdict, fit the screen, and keep their fixes whole.
+//! On a terminal, reports start with their verdict, and show each problem once and whole.
 
-use console::{measure_text_width, strip_ansi_codes};
+use console::strip_ansi_codes;
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{CommandOutput, Setup};
 use crate::support::services::Services;
 
-/// Asserts the exit code and the first character, and that the output needs at most `rows`.
+/// Asserts the exit code and the first character.
 #[track_caller]
-fn assert_fits(output: &CommandOutput, code: i32, mark: char, columns: usize, rows: usize) {
+fn assert_verdict(output: &CommandOutput, code: i32, mark: char) {
     output.assert_exit(code, &[]);
     let text = strip_ansi_codes(&output.stdout);
     assert!(text.starts_with(mark), "{output}");
-
-    let count_rows = |line| measure_text_width(line).div_ceil(columns).max(1);
-    let used: usize = text.lines().map(count_rows).sum();
-    assert!(used <= rows, "{used} rows: {output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn healthy_check_and_status_fit_twelve_rows() {
+async fn healthy_check_and_status_start_with_their_verdict() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let setup = Setup::new(&database);
     for columns in [80, 120] {
         let check = setup.run_on_terminal(columns, "check", &[]);
-        assert_fits(&check, 0, '✓', columns, 12);
+        assert_verdict(&check, 0, '✓');
         assert!(check.stdout.contains('\u{1b}'), "{check}");
         assert!(!check.stdout.contains("wal_level"), "{check}");
     }
@@ -37,7 +33,7 @@ async fn healthy_check_and_status_fit_twelve_rows() {
     let address = outboxd.wait_for_http_address().await;
     for columns in [80, 120] {
         let status = setup.run_on_terminal(columns, "status", &["--http", &address]);
-        assert_fits(&status, 0, '✓', columns, 12);
+        assert_verdict(&status, 0, '✓');
     }
 
     let json = setup.run_on_terminal(20, "status", &["--json"]);
@@ -46,7 +42,7 @@ async fn healthy_check_and_status_fit_twelve_rows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failing_check_shows_its_fix_without_scrolling() {
+async fn failing_check_shows_its_fix() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let role = format!("r_{}", uuid::Uuid::new_v4().simple());
     database
@@ -60,7 +56,7 @@ async fn failing_check_shows_its_fix_without_scrolling() {
         .push(("NO_COLOR".to_owned(), "1".to_owned()));
 
     let check = setup.run_on_terminal(120, "check", &[]);
-    assert_fits(&check, 3, '✗', 120, 24);
+    assert_verdict(&check, 3, '✗');
     check.assert_exit(3, &[&format!("\n    ALTER ROLE \"{role}\" REPLICATION;\n")]);
     assert!(!check.stdout.contains('\u{1b}'), "{check}");
 }

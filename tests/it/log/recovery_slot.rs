@@ -6,7 +6,7 @@ use super::holding_slot::{
     STRING_CONVERTER, holding_slot_of, insert_and_delete_sql, keys_until, slots,
 };
 use crate::support::database::{OUTBOX_DDL, TestDatabase, connect, execute};
-use crate::support::missing_events::open_gaps;
+use crate::support::missing_events::{open_gaps, run_as_printed};
 use crate::support::outboxd::{CommandOutput, Outboxd, Setup, State};
 use crate::support::proxy::{Fault, Proxy};
 use crate::support::services::{
@@ -194,9 +194,9 @@ async fn no_position_is_held_on_another_system() {
     assert_eq!(slots(&database).await, None);
 
     let check = setup.run_command("check", &[]);
-    let mut lines = check.stdout.lines();
-    let create = lines.find(|line| line.contains("pg_create_logical"));
-    database.execute(create.expect(&check.stdout)).await;
+    let mut spans = check.stdout.split('`');
+    let resume = spans.find_map(|code| code.strip_prefix("outboxd setup "));
+    run_as_printed(&format!("setup {}", resume.expect(&check.stdout))).assert_exit(0, &[]);
     assert_only_failover_slot(&database, &database.name).await;
 }
 

@@ -4,7 +4,7 @@ use super::SlotStatus;
 use crate::driver::status::{Details, Field, Remark};
 use crate::driver::wal::upgrade;
 use crate::model::finding::Severity;
-use crate::model::{format_size, quantity};
+use crate::model::{Cause, format_size, quantity};
 use crate::relay::ExpectedGap;
 use crate::source::postgres::SourceOptions;
 
@@ -18,7 +18,7 @@ fn or_unknown(text: Option<&String>) -> &str {
 
 impl SlotStatus {
     pub(super) fn to_details(&self) -> Details {
-        let mut fields = vec![Field::minor("slot", &self.slot)];
+        let mut fields = vec![Field::new("slot", &self.slot)];
         if self.exists {
             fields.extend(self.slot_fields());
         } else if self.holding_slot.is_some() {
@@ -56,17 +56,23 @@ impl SlotStatus {
         let wal_status = or_unknown(self.wal_status.as_ref());
         [
             Field::new("read by", self.format_reader()),
-            Field::minor("confirmed", confirmed),
-            Field::minor("unread WAL", format_bytes(self.unread_bytes)),
+            Field::new("confirmed", confirmed),
+            Field::new("unread WAL", format_bytes(self.unread_bytes)),
             Field::new("pending", self.format_pending()),
             Field::new("retained WAL", self.format_retained()),
-            Field::new("wal_status", wal_status).minor_if(wal_status == "reserved"),
+            Field::new("wal_status", wal_status),
         ]
     }
 
     fn remarks(&self) -> Vec<Remark> {
         // A problem such as a lost slot has to be fixed before a gap is repaired.
         let mut remarks = self.problems.clone();
+        if self.causes.contains(&Cause::PositionLost) {
+            // That finding already announces the gap, which cannot open before its fix.
+            remarks.retain(|remark| {
+                !matches!(remark, Remark::Finding(finding) if finding.cause == Some(Cause::GapOpen))
+            });
+        }
         remarks.extend(self.gaps.iter().chain(&self.unverified).map(Remark::from));
 
         let periods = self.expected_gaps.iter().filter(|gap| gap.is_routine());

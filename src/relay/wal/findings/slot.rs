@@ -1,12 +1,10 @@
 //! Findings about the state of the replication slot.
 
-use postgres_protocol::escape::escape_literal;
-
 use super::conversion::unconverted_finding;
 use super::copied_database::check_copy;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{Cause, SlotName, TableName, advice, sql};
+use crate::model::{Cause, Fix, SlotName, TableName, advice, sql};
 use crate::relay::gaps::wal::Stored;
 use crate::relay::recovery_command;
 use crate::relay::wal::findings::SlotUse;
@@ -34,7 +32,7 @@ pub(super) fn findings(
     if let Some(finding) = check_compatibility(slot, name) {
         return vec![finding];
     }
-    if let Some(finding) = check_invalidation(slot, config) {
+    if let Some(finding) = check_invalidation(slot, stored, config) {
         return vec![finding.with_cause(Cause::PositionLost)];
     }
 
@@ -89,6 +87,11 @@ fn missing_slot_finding(
     {
         return finding;
     }
+    if stored.is_marked {
+        return Finding::error(message, resume_fix(stored, config, None));
+    }
+
+    // No other process knows of the loss, so `setup --resume` would take this for a first start.
     Finding::error(
         message,
         sql(format!(
@@ -97,6 +100,26 @@ fn missing_slot_finding(
             recovery_command::missing_events_command(config, None)
         )),
     )
+}
+
+/// Returns the steps of the runbook `slot-lost`. Without a stored position, the next start may open no gap,
+/// so the events from transaction `since_xid` on have to be audited by hand.
+fn resume_fix(stored: &Stored, config: &PostgresSettings, since_xid: Option<u32>) -> Fix {
+    let repair = if stored.has_position() {
+        format!(
+            "`{}` then shows the gap, with the command that sends its events",
+            recovery_command::command(config, "gaps list", "")
+        )
+    } else {
+        format!(
+            "then recover the missing events with `{}`",
+            recovery_command::missing_events_command(config, since_xid)
+        )
+    };
+    advice(format!(
+        "keep the outbox's rows; to replace the slot, run `{}`, and start outboxd if it is not running; {repair}",
+        recovery_command::command(config, "setup", "--apply --resume")
+    ))
 }
 
 /// Returns a warning that a table has existing rows, which the snapshot will send first.
@@ -138,7 +161,11 @@ pub(super) fn check_compatibility(slot: &SlotFacts, name: &SlotName) -> Option<F
     None
 }
 
-fn check_invalidation(slot: &SlotFacts, config: &PostgresSettings) -> Option<Finding> {
+fn check_invalidation(
+    slot: &SlotFacts,
+    stored: &Stored,
+    config: &PostgresSettings,
+) -> Option<Finding> {
     if !slot.is_lost() {
         return None;
     }
@@ -164,16 +191,7 @@ fn check_invalidation(slot: &SlotFacts, config: &PostgresSettings) -> Option<Fin
     let since_xid = slot.catalog_xmin.map(|xid| xid.0);
     Some(Finding::error(
         format!("Replication slot {name} is lost ({reason}){cause}.{gap}"),
-        sql(format!(
-            "-- create a new slot to capture events from now on:\n\
-             SELECT pg_drop_replication_slot({});\n\
-             {}\n\
-             -- then send the undelivered events that are still in the table:\n\
-             -- {}",
-            escape_literal(name.as_str()),
-            slot_creation_sql(&config.source),
-            recovery_command::missing_events_command(config, since_xid)
-        )),
+        resume_fix(stored, config, since_xid),
     ))
 }
 
@@ -325,7 +343,7 @@ mod tests {
                 "0/1000",
                 "0/2000",
                 "4096 bytes",
-                "pg_drop_replication_slot",
+                "claims-outbox.json --apply --resume",
                 "claims-outbox.json --since-xid 731 --send",
             ],
         );
@@ -412,7 +430,7 @@ mod tests {
             Severity::Error,
             &[
                 "was in use (according to the comment",
-                "pg_create_logical_replication_slot('claims'",
+                "claims-outbox.json --apply --resume",
                 "outboxd audit",
             ],
         );

@@ -8,7 +8,9 @@ use serde_json::{Map, Value};
 use super::fixture::{Fixture, Role};
 use crate::log::holding_slot::{holding_slot_of, insert_and_delete_sql, keys_until, slots};
 use crate::support::database::OUTBOX_DDL;
-use crate::support::missing_events::{open_gaps, wait_for_open_gap, wait_until_gaps_close};
+use crate::support::missing_events::{
+    open_gaps, run_as_printed, wait_for_open_gap, wait_until_gaps_close,
+};
 use crate::support::outboxd::{CommandOutput, Outboxd, warnings_and_errors};
 use crate::support::proxy::{Fault, Proxy};
 use crate::support::role::state_topic;
@@ -50,13 +52,17 @@ impl Fixture {
         self.write_and_delete("lost").await;
     }
 
-    /// Runs the statement that `check` prints for a connector without a store.
-    async fn create_state_publication(&self) {
+    /// Runs the command that `check` prints for a connector without a store.
+    fn create_state_publication(&self) {
         let check = self.setup.run_command("check", &[]);
         check.assert_exit(0, &["Gaps are not stored"]);
         let (_, advice) = check.stdout.split_once("Gaps are not stored").unwrap();
-        let block = advice.split("$$").nth(1).expect(advice);
-        self.database.execute(&format!("DO $${block}$$")).await;
+        let command = advice.split('`').nth(1).expect(advice);
+
+        let port = self.database.services.pg_port;
+        let admin = format!("postgres:postgres@localhost:{port}");
+        let command = command.replace("ADMIN@HOST:PORT", &admin);
+        run_as_printed(command.trim_start_matches("outboxd ")).assert_exit(0, &["done: a store"]);
     }
 
     async fn give_publication_to(&self, role: &str) {
@@ -168,7 +174,7 @@ async fn connector_without_a_store_is_healthy_and_the_advice_gives_it_one() {
         .run_command("status", &[])
         .assert_exit(0, &["gaps are not stored"]);
 
-    fixture.create_state_publication().await;
+    fixture.create_state_publication();
     let checkpoint =
         "SELECT max(description) FROM pg_description WHERE description LIKE '%outboxd gaps of%'";
     eventually("the state is stored", async || {
@@ -213,7 +219,7 @@ async fn open_gap_moves_with_ownership_and_settings() {
 
     fixture.setup.connector.remove("offset.storage.topic");
     fixture.give_publication_to("postgres").await;
-    fixture.create_state_publication().await;
+    fixture.create_state_publication();
     fixture.assert_start_has_gap(&id, true).await;
 
     // The former stores still list it.

@@ -120,7 +120,9 @@ fn find_bypass(
             return lasting.map(|exclusion| exclusion.problem);
         }
     };
-    Some(format!("Publication {name} {state}"))
+    Some(format!(
+        "Publication {name} {state}; `outboxd check FILE` prints the fix"
+    ))
 }
 
 impl ExpectedGap {
@@ -226,7 +228,7 @@ impl ExpectedGap {
         let message = &self.description;
         match self.state {
             _ if self.is_ongoing => {
-                let step = "keep the outbox's rows; `outboxd check FILE` prints the fix";
+                let step = "keep the outbox's rows";
                 Finding::warning(message, advice(step)).with_cause(Cause::TableNotCaptured)
             }
             GapState::Missing | GapState::Unknown => {

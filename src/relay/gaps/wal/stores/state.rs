@@ -3,9 +3,9 @@
 use std::fmt;
 
 use crate::model::finding::Finding;
-use crate::model::{Cause, PublicationName, advice, sql};
+use crate::model::{Cause, PublicationName, advice};
 use crate::relay::gaps::wal::Stored;
-use crate::source::postgres::{SourceOptions, StreamFacts, state_publication_sql};
+use crate::source::postgres::{SourceOptions, StreamFacts};
 
 /// The store to which a connector writes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -110,12 +110,11 @@ impl State {
         let message = format!(
             "Gaps are not stored, because {reason}. A restart forgets an open gap, and other replicas do not see it. \
              If the slot is dropped or moved, or an outbox is listed, while outboxd is stopped, events may be lost \
-             unnoticed. This statement, which `outboxd setup FILE` also prints, gives the role an empty publication to store them in."
+             unnoticed."
         );
-        Some(Finding::warning(
-            message,
-            sql(state_publication_sql(source)),
-        ))
+        let fix = "to give the role an empty publication that stores them, run \
+                   `outboxd setup FILE --apply --as postgres://ADMIN@HOST:PORT`";
+        Some(Finding::warning(message, advice(fix)))
     }
 
     /// Returns the reason to wait before the slot is read or created. Either would destroy the evidence
