@@ -29,6 +29,7 @@ mod load_all;
 mod memory;
 mod options;
 mod origin;
+mod own_mapping;
 mod provider;
 mod raw;
 mod reader;

@@ -1,7 +1,7 @@
 //! Determines the version of Debezium that a connector replaces.
 
+use super::own_mapping::is_router_optional;
 use super::reader::ConfigReader;
-use super::transforms::is_router_optional;
 use crate::model::DebeziumVersion;
 
 /// Returns the version whose records are sent. An invalid value is reported elsewhere.

@@ -16,14 +16,12 @@ use classes::{
 use conditions::{predicates, read_condition, read_flag, read_topic_regex};
 pub(super) use reshape::unwrap;
 
-use super::options::names::MODE;
 use super::options::{OptionRow, Section};
+use super::own_mapping::{has_message_options, is_router_optional};
 use super::reader::ConfigReader;
 use super::text::is_quoted;
 use crate::convert::{Expansion, NullMembers};
-use crate::router::{
-    ChainError, ChainStep, Condition, MessageOptions, Transform, TransformChain, ValueKind,
-};
+use crate::router::{ChainError, ChainStep, Condition, Transform, TransformChain, ValueKind};
 
 /// The options of `ActivateTracingSpan`, which the event router has too.
 pub(super) const TRACING_KEYS: [&str; 3] = [
@@ -265,17 +263,4 @@ fn expects_router(reader: &ConfigReader<'_>, aliases: &[String]) -> bool {
     let is_list_read =
         !reader.is_hidden("transforms") && !reader.text("transforms").is_some_and(is_quoted);
     !is_list_read || is_router_optional(reader) || aliases.iter().any(may_be_router)
-}
-
-/// Returns whether the file configures records with outboxd's own options, so that the event router
-/// is optional.
-pub(super) fn is_router_optional(reader: &ConfigReader<'_>) -> bool {
-    reader.configured_value(MODE).is_some() || has_message_options(reader)
-}
-
-fn has_message_options(reader: &ConfigReader<'_>) -> bool {
-    let names = reader.raw().iter().map(|(name, _)| name);
-    let mut names = names.filter(|name| MessageOptions::is_option(name));
-    reader.configured_value(MessageOptions::EXCHANGE).is_some()
-        || names.any(|name| reader.text(name).is_some())
 }

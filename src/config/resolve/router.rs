@@ -3,7 +3,7 @@
 use super::ConfigReader;
 use super::lists::name_filter;
 use crate::config::options::names::MODE;
-use crate::config::transforms::is_router_optional;
+use crate::config::own_mapping::is_router_optional;
 use crate::convert::{EmptyArrays, Expansion, NullMembers};
 use crate::router::{
     AutoDetect, MissingColumn, OnUpdate, Options, Place, TopicRoute, TopicRouteError,

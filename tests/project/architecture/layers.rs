@@ -135,6 +135,7 @@ const CONFIG_LAYERS: [&[&str]; 18] = [
     &["check", "identity"],
     &["transforms", "memory", "reload", "source"],
     &["debezium_version"],
+    &["own_mapping"],
     &["reader", "connector"],
     &["settings"],
     // Layering
