@@ -81,7 +81,8 @@ pub use planned::PlannedTable;
 pub(crate) use poll::{
     BacklogReport, PollPlanner, PolledOutboxes, TableGuard, check_polled_tables,
     check_with_backlogs, diagnose_polled_tables, discard_row, expired_rows_finding,
-    follow_pending_rows, name_dead_rows, peek_pending_rows, preview_retention,
+    find_tables_with_row, follow_pending_rows, name_dead_rows, peek_pending_rows,
+    preview_retention,
 };
 pub(crate) use replay::StoredEvents;
 pub use replay::{Replay, Selection};

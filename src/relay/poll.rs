@@ -63,7 +63,7 @@ mod upkeep;
 
 pub(crate) use backlog::{BacklogReport, name_dead_rows};
 pub(crate) use check::{check_polled_tables, check_with_backlogs, diagnose_polled_tables};
-pub(crate) use discard::discard_row;
+pub(crate) use discard::{discard_row, find_tables_with_row};
 pub(crate) use follow::follow_pending_rows;
 pub(super) use lifecycle::PollRelay;
 pub(crate) use outboxes::{PollPlanner, PolledOutboxes};

@@ -35,7 +35,7 @@ enum DeadCommand {
     /// outboxd.poll.keep.days=0, the rows are deleted instead. Later rows with the same key are
     /// unblocked within 10 s.
     ///
-    /// Exit codes: 0 success; 1 row not found; 2 invalid configuration.
+    /// Exit codes: 0 success; 1 row not found, or several tables have its id; 2 invalid configuration.
     Discard(DiscardArgs),
 }
 

@@ -1,5 +1,7 @@
 //! Discards the one polled row that `outboxd skip` names, with or without a running relay.
 
+use std::slice;
+
 use crate::ops::SkipRefusal;
 use crate::source::DatabaseError;
 use crate::source::poll::interface::PollSession;
@@ -15,17 +17,12 @@ pub(crate) async fn discard_row(
     let selection = DeadSelection::Ids(vec![id.to_owned()]);
     let to_refusal = |error: DatabaseError| SkipRefusal::Database(error.to_string());
 
-    let has_row = async |table: &TableMapping| {
-        let rows = session.dead_rows(table, &selection, 1).await;
-        rows.map(|rows| !rows.is_empty()).map_err(to_refusal)
+    let find_owners = async |tables| {
+        let owners = find_tables_with_row(session, tables, id).await;
+        owners.map_err(to_refusal)
     };
 
-    let mut owners = Vec::new();
-    for table in tables {
-        if has_row(table).await? {
-            owners.push(table);
-        }
-    }
+    let owners = find_owners(tables).await?;
     let table = match owners[..] {
         [] => return Err(SkipRefusal::NoRow),
         [table] => table,
@@ -35,9 +32,25 @@ pub(crate) async fn discard_row(
     let rows = session.discard(table, &selection, reason, Some(1)).await;
     if !rows.map_err(to_refusal)?.is_empty() {
         Ok(())
-    } else if has_row(table).await? {
+    } else if !find_owners(slice::from_ref(table)).await?.is_empty() {
         Err(SkipRefusal::SharedId)
     } else {
         Err(SkipRefusal::NoRow)
     }
+}
+
+/// Returns the tables that have an undelivered row with this ID.
+pub(crate) async fn find_tables_with_row<'t>(
+    session: &dyn PollSession,
+    tables: &'t [TableMapping],
+    id: &str,
+) -> Result<Vec<&'t TableMapping>, DatabaseError> {
+    let selection = DeadSelection::Ids(vec![id.to_owned()]);
+    let mut owners = Vec::new();
+    for table in tables {
+        if !session.dead_rows(table, &selection, 1).await?.is_empty() {
+            owners.push(table);
+        }
+    }
+    Ok(owners)
 }

@@ -277,6 +277,27 @@ async fn dead_rows_are_listed_retried_and_discarded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn id_that_two_tables_have_is_discarded_only_with_its_table() {
+    let database = database().await;
+    let ids = insert_rows(&database, &[("claims", "a")]).await;
+    let copy = "CREATE TABLE other (LIKE outbox_messages INCLUDING ALL);
+        INSERT INTO other OVERRIDING SYSTEM VALUE SELECT * FROM outbox_messages";
+    database.execute(copy).await;
+    let polled = setup(&database, "(outbox_messages|other)");
+
+    let arguments = ["--id", &ids[0], "--reason", "test"];
+    let discard = polled.run_subcommand(&["dead", "discard"], &arguments);
+    discard.assert_exit(1, &["outboxd skip"]);
+
+    let arguments = [&arguments[..], &["--table", "public.other"]].concat();
+    polled.run_command("skip", &arguments).assert_exit(0, &[]);
+    let pending = "SELECT string_agg(name, ' ') FROM (
+        SELECT 'other' FROM other WHERE processed_on_utc IS NULL UNION ALL
+        SELECT 'own' FROM outbox_messages WHERE processed_on_utc IS NULL) AS rows (name)";
+    assert_eq!(database.query_text(pending).await.as_deref(), Some("own"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn peek_shows_pending_rows_as_records_without_side_effects() {
     let database = database().await;
     let polled = default_setup(&database);
