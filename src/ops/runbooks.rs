@@ -188,12 +188,19 @@ impl Runbook {
         text
     }
 
-    /// Returns the `export` lines that must be run first, if the runbook uses psql.
+    /// Returns the `export` lines that must be run first: the worker's file, and the server for psql.
     fn preamble(&self, variables: &RunbookVariables) -> Option<String> {
-        let is_needed = self.name != INDEX_PAGE && self.markdown(variables).contains("psql ");
-        let mut variables = variables.clone();
-        variables.retain(|name, _| name.starts_with("PG"));
-        (is_needed && !variables.is_empty()).then(|| export_lines(&variables))
+        let mut code = String::new();
+        if let Some(worker) = variables.get("OUTBOXD_WORKER") {
+            code = format!("export OUTBOXD_WORKER={}\n", shell_word(worker));
+        }
+
+        let mut server = variables.clone();
+        server.retain(|name, _| name.starts_with("PG"));
+        if !server.is_empty() && self.markdown(variables).contains("psql ") {
+            code += &export_lines(&server);
+        }
+        (self.name != INDEX_PAGE && !code.is_empty()).then_some(code)
     }
 
     /// Substitutes the variables in a code block.
@@ -329,6 +336,13 @@ mod tests {
         let expected = "\n\n```text\nexport PGHOST='db 1'\nexport PGUSER=";
         assert!(text("slot-inactive").contains(expected));
         assert!(!text("throttling").contains("export PGHOST"));
+    }
+
+    #[test]
+    fn commands_get_the_workers_file() {
+        let variables = RunbookVariables::from([("OUTBOXD_WORKER", "/a b".to_owned())]);
+        let text = Runbook::find(Some("restart")).unwrap().text(&variables);
+        assert!(text.contains("export OUTBOXD_WORKER='/a b'\n"), "{text}");
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub(super) fn explain(
         "Event Hubs takes at most 1046528 bytes per request, and less in the Basic tier".to_owned()
     } else if size > producer_limit {
         format!(
-            "to send it, set `max.request.size={needed}` and restart outboxd; unless the topic \
+            "to send it, set `max.request.size={needed}` and restart outboxd, or update a registered connector; unless the topic \
              already allows that size, also run `{raise_topic_limit}`"
         )
     } else {

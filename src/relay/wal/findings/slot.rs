@@ -56,7 +56,7 @@ fn missing_slot_finding(
         if !source.drop_on_stop && stored.has_checkpoint() {
             return Finding::warning(
                 format!(
-                    "Replication slot {name} is missing, although it has been read. `run` will create it as on a first start (snapshot.mode), and open a gap."
+                    "Replication slot {name} is missing, although it has been read. `run` will create it as on a first start (snapshot.mode), and open a gap. A snapshot sends delivered rows again."
                 ),
                 advice(
                     "to create it without a snapshot, run `outboxd setup FILE --apply --resume` first",
