@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use tokio::runtime::Handle;
 
 use super::health::BrokerState;
-use super::{Transport, TransportError};
+use super::{ErrorKind, Transport, TransportError};
 use crate::model::{Cause, Problem};
 use crate::sink::{Credentials, Silence, SinkProbe};
 
@@ -125,5 +125,6 @@ impl<T: Transport> SinkProbe for QueuedProbe<T> {
 }
 
 fn has_logged_in(error: &TransportError) -> bool {
-    error.kind.is_response() && error.to_problem().cause != Cause::AuthenticationFailed
+    let is_answer = error.kind.is_response() && error.kind != ErrorKind::Service;
+    is_answer && error.to_problem().cause != Cause::AuthenticationFailed
 }
