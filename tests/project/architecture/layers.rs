@@ -125,7 +125,7 @@ const SOURCE_REEXPORTS: [&str; 6] = [
 ];
 
 /// The layers of `config`, highest first. A submodule may use only lower layers.
-const CONFIG_LAYERS: [&[&str]; 18] = [
+const CONFIG_LAYERS: [&[&str]; 19] = [
     // Commands
     &["worker"],
     &["explain", "load_all"],

@@ -145,7 +145,7 @@ mod tests {
     #[tokio::test]
     async fn incomplete_statistics_prove_nothing_and_raise_no_lasting_alert() {
         let audit = async |gap: &Gap, missing| {
-            let mut result = complete_audit().await;
+            let mut result = Box::pin(complete_audit()).await;
             result.doubt = Some("a session is busy".to_owned());
             result.is_provisional = true;
             result.audit.counts.missing = missing;
