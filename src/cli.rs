@@ -74,7 +74,7 @@ struct Cli {
     /// Format of the log written to standard error. Set OUTBOXD_LOG=debug for more detail.
     #[arg(long, value_enum, default_value_t, global = true)]
     log_format: LogFormat,
-    /// On a terminal, also list the checks that have passed or whose result is unknown. Redirected
+    /// On a terminal, also list the checks that have passed. Redirected
     /// output is always complete.
     #[arg(long, global = true)]
     verbose: bool,

@@ -127,6 +127,7 @@ pub(crate) use row::RowDefect;
 pub use row::{Column, Relation, RelationId, Row, TypeOid, Value};
 pub(crate) use row_checksum::RowChecksum;
 pub(crate) use schema_metadata::SchemaMetadata;
+pub(crate) use shell_word::is_terminal_control;
 pub use shell_word::shell_word;
 pub(crate) use size::format_size;
 pub use slot::{SlotView, WalStatus};

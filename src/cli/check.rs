@@ -84,7 +84,12 @@ impl CheckArgs {
 
             let name = loaded.config.name.clone();
             let mut verdict = self.instance.ask(&loaded.config, &self.sources);
-            verdict.leave_to_findings(&findings);
+            if !self.json {
+                findings.retain(|finding| {
+                    !verdict.has_blocker_for(finding) && !verdict.repeats(finding)
+                });
+                verdict.leave_to_findings(&findings);
+            }
             if self.json {
                 print_json(Some(name), &origin, &findings, &verdict);
             } else if let Some(screen) = Screen::stdout() {
@@ -209,9 +214,6 @@ pub(super) fn report_findings(subject: &str, findings: &[Finding]) -> TerminalRe
     for finding in findings {
         match finding.severity {
             Severity::Ok => passed.push(format!("ok: {}", spell(finding.what.clone()))),
-            Severity::Unknown if finding.cause.is_none() => {
-                report.inconclusive.push(to_diagnostic(finding));
-            }
             _ => report.problems.push(to_diagnostic(finding)),
         }
     }

@@ -93,13 +93,10 @@ impl StatusArgs {
             verdict.blockers = summary.blockers;
         }
 
-        // An error keeps its paragraph, which has a fix of its own.
-        summary.details.remarks.retain(|remark| match remark {
-            Remark::Finding(finding) if !finding.is_failure() => !finding
-                .cause
-                .is_some_and(|cause| verdict.is_shown_as_blocker(cause.name())),
-            _ => true,
-        });
+        let remarks = &mut summary.details.remarks;
+        remarks.retain(
+            |it| !matches!(it, Remark::Finding(finding) if verdict.has_blocker_for(finding)),
+        );
 
         let upgrade = summary.upgrade.filter(|_| self.for_upgrade);
         let is_healthy = summary.is_healthy

@@ -254,27 +254,42 @@ impl CommandVerdict {
         let is_same_problem = |finding: &Finding, cause: Cause| {
             finding.is_failure()
                 || finding.severity == Severity::Warning
-                    && (cause.severity() == ProblemSeverity::Warn
-                        || matches!(cause, Cause::RowsLate | Cause::RowFailed))
+                    && (cause.severity() == ProblemSeverity::Warn || cause == Cause::RowsLate)
         };
         let causes = findings.iter().filter_map(|finding| {
             let cause = finding.cause?;
             is_same_problem(finding, cause).then(|| cause.name())
         });
         self.described = causes.collect();
-
-        let described = &self.described;
-        self.blockers
-            .retain(|blocker| !described.contains(&blocker.cause.as_str()));
     }
 
-    /// Returns whether a blocker stands for this cause. It also explains why a running instance is late.
-    pub(super) fn is_shown_as_blocker(&self, cause: &str) -> bool {
+    /// Returns whether a blocker says the same as this finding. An error has a fix of its own.
+    pub(super) fn has_blocker_for(&self, finding: &Finding) -> bool {
+        let cause = finding.cause.filter(|_| !finding.is_failure());
+        cause.is_some_and(|cause| self.is_shown_as_blocker(cause.name()))
+    }
+
+    /// Returns whether the instance reports this finding in the same words, as it does for a stored gap.
+    pub(super) fn repeats(&self, finding: &Finding) -> bool {
+        let statement = finding.what.split(". ").next().unwrap_or_default();
+        let cause = finding.cause.filter(|_| !finding.is_failure());
+        let mut problems = self.reported();
+        cause.is_some_and(|cause| {
+            problems.any(|it| it.cause == cause.name() && it.detail.starts_with(statement))
+        })
+    }
+
+    /// Returns whether a blocker stands for this cause. One that pages also explains why events are late.
+    fn is_shown_as_blocker(&self, cause: &str) -> bool {
         let is_lateness = [Cause::EventsLate, Cause::RowsLate]
             .map(Cause::name)
             .contains(&cause);
+        let is_paging = |blocker: &BlockerView| {
+            let mut problems = self.reported.iter();
+            problems.any(|it| it.cause == blocker.cause && it.severity == ProblemSeverity::Page)
+        };
         let mut blockers = self.blockers.iter();
-        blockers.any(|blocker| blocker.cause == cause || is_lateness && !self.is_stopped)
+        blockers.any(|blocker| blocker.cause == cause || is_lateness && is_paging(blocker))
     }
 
     fn other_problems(&self) -> impl Iterator<Item = &ProblemView> {

@@ -14,7 +14,7 @@ pub fn shell_word(text: &str) -> Cow<'_, str> {
     for character in text.chars() {
         if character == '\'' {
             word += r"'\''";
-        } else if character.is_control() && !matches!(character, '\n' | '\t') {
+        } else if is_terminal_control(character) {
             let bytes = character.to_string().into_bytes();
             let octal = String::from_iter(bytes.iter().map(|byte| format!("\\{byte:03o}")));
             word += &format!("'\"$(printf '{octal}')\"'");
@@ -23,6 +23,12 @@ pub fn shell_word(text: &str) -> Cow<'_, str> {
         }
     }
     Cow::Owned(word + "'")
+}
+
+/// Returns whether a terminal would obey this character instead of showing it, apart from a newline or a tab.
+pub(crate) fn is_terminal_control(character: char) -> bool {
+    let reorders_text = matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    reorders_text || (character.is_control() && !matches!(character, '\n' | '\t'))
 }
 
 #[cfg(test)]

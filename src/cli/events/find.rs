@@ -172,6 +172,7 @@ impl FindArgs {
 fn names_connector(argument: &Path) -> bool {
     let extension = argument.extension().and_then(|text| text.to_str());
     argument.exists()
+        || argument.is_absolute()
         || registered_name(argument).is_some()
         || matches!(extension, Some("json" | "properties" | "yaml" | "yml"))
 }

@@ -7,7 +7,7 @@ use console::Style;
 use super::phrases::wrap;
 use super::screen::{Screen, Tone, escape_controls};
 use super::text::{paint_label, render_after, render_rows};
-use crate::model::{Fix, quantity};
+use crate::model::Fix;
 
 /// A command's result. Its text must already be spelt for the connector's file.
 #[derive(Debug)]
@@ -19,8 +19,6 @@ pub(in crate::cli) struct TerminalReport {
     /// The line that stands for `passed`, such as "9 checks passed".
     passed_summary: String,
     passed: Vec<String>,
-    /// The checks that could not tell, and have found no problem. Only `--verbose` lists them.
-    pub(in crate::cli) inconclusive: Vec<Diagnostic>,
     /// The flag or command that lists what is only counted.
     pub(in crate::cli) verbose_hint: String,
 }
@@ -43,7 +41,6 @@ impl TerminalReport {
             details: Vec::new(),
             passed_summary: String::new(),
             passed: Vec::new(),
-            inconclusive: Vec::new(),
             verbose_hint: "--verbose".to_owned(),
         }
     }
@@ -63,9 +60,6 @@ impl TerminalReport {
 
         let mut problems = Vec::from_iter(&self.problems);
         problems.sort_by_key(|problem| Reverse(problem.tone));
-        if screen.is_verbose {
-            problems.extend(&self.inconclusive);
-        }
         blocks.extend(problems.iter().map(|problem| problem.render(screen)));
 
         blocks.push(render_lines(screen, &self.details));
@@ -76,27 +70,15 @@ impl TerminalReport {
     }
 
     fn render_footer(&self, screen: Screen) -> Vec<String> {
-        if screen.is_verbose {
+        if screen.is_verbose || self.passed.is_empty() {
             return render_lines(screen, &self.passed);
         }
 
         let hint = escape_controls(&format!("({} lists them)", self.verbose_hint));
         let hint = screen.paint(Style::new().dim(), &hint);
-        let render_count = |tone: Tone, summary: &str| {
-            let mark = paint_label(screen, tone, tone.mark());
-            wrap(&mark, 2, &format!("{summary} {hint}"), screen.width)
-        };
-
-        let mut rows = Vec::new();
-        if !self.inconclusive.is_empty() {
-            let count = quantity(self.inconclusive.len(), "check has", "checks have");
-            let summary = format!("{count} an unknown result");
-            rows.extend(render_count(Tone::Neutral, &summary));
-        }
-        if !self.passed.is_empty() {
-            rows.extend(render_count(Tone::Good, &self.passed_summary));
-        }
-        rows
+        let mark = paint_label(screen, Tone::Good, Tone::Good.mark());
+        let summary = format!("{} {hint}", self.passed_summary);
+        wrap(&mark, 2, &summary, screen.width)
     }
 }
 

@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use console::{Style, Term};
 
+use crate::model::is_terminal_control;
+
 /// The width of a terminal that does not know its size, such as a serial line.
 const DEFAULT_WIDTH: usize = 80;
 
@@ -109,8 +111,7 @@ impl Tone {
 pub(in crate::cli) fn escape_controls(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
-        let reorders_text = matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        if reorders_text || (character.is_control() && !matches!(character, '\n' | '\t')) {
+        if is_terminal_control(character) {
             let _ = write!(escaped, "\\u{:04x}", u32::from(character));
         } else {
             escaped.push(character);

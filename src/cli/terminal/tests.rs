@@ -156,23 +156,6 @@ fn every_problem_keeps_its_text_and_its_fix() {
 }
 
 #[test]
-fn inconclusive_checks_are_counted_apart_from_those_that_passed() {
-    let mut report = report(Tone::Good, Vec::new());
-    report.inconclusive = vec![diagnostic(Tone::Neutral, "unknown")];
-    assert_eq!(
-        report.render(plain(80)),
-        "✓ the verdict\n\n? 1 check has an unknown result (--verbose lists them)\n\
-         ✓ 2 checks passed (--verbose lists them)"
-    );
-
-    let text = report.render(Screen {
-        is_verbose: true,
-        ..plain(200)
-    });
-    assert!(text.contains("unknown: some") && text.contains("at last"));
-}
-
-#[test]
 fn colour_does_not_change_the_layout() {
     let mut problem = diagnostic(Tone::Bad, "error");
     problem.text += "and `a code span` too";

@@ -168,8 +168,9 @@ async fn check_expected_gaps(
 ) -> Result<Vec<Finding>, Failure> {
     let forecast = GapForecast::of_wal(database, survey).await?;
 
-    // A bypass that continues has a finding of its own, with the fix, and so has a lost slot.
-    let is_slot_lost = survey.situation.awaits_resumption();
+    // A bypass that continues has a finding of its own, with the fix, and so has a lost slot's only gap.
+    let gap_count = forecast.expected.iter().filter(|gap| gap.is_gap()).count();
+    let is_slot_lost = survey.situation.awaits_resumption() && gap_count == 1;
     let is_reported = |gap: &ExpectedGap| gap.is_ongoing() || is_slot_lost && gap.is_gap();
     let ended = forecast.expected.iter().filter(|gap| !is_reported(gap));
     Ok(ended.map(ExpectedGap::finding).collect())

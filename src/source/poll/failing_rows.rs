@@ -73,15 +73,18 @@ impl FailingRow {
     pub(crate) fn to_finding(&self, table: &TableMapping) -> Finding {
         let message = format!(
             "Event {} from {} cannot be sent, because {}.",
-            self.event,
+            self.event.escape_debug(),
             table.name(),
             self.describe()
         );
-        let fix = format!(
-            "correct the row or the expression, or discard the row with \
-             `outboxd dead discard FILE --id={} --reason 'cannot be sent'`",
-            shell_word(&self.event)
-        );
+        let mut fix = "correct the row or the expression".to_owned();
+        if !self.event.is_empty() {
+            fix += &format!(
+                ", or give the event up with `outboxd skip FILE --id={} --table={} --reason 'cannot be sent'`",
+                shell_word(&self.event),
+                shell_word(&table.name().to_string())
+            );
+        }
         Finding::hazard(message, advice(fix)).with_cause(Cause::RowFailed)
     }
 }

@@ -103,7 +103,7 @@ async fn dead_row_is_reported_once_with_commands_that_work() {
     database.execute(&rename).await;
     database.execute(kill_row).await;
 
-    let outboxd = setup.start().await;
+    let mut outboxd = setup.start().await;
     let address = outboxd.wait_for_http_address().await;
     let on_call = OnCall {
         setup: &setup,
@@ -112,7 +112,7 @@ async fn dead_row_is_reported_once_with_commands_that_work() {
     on_call.wait_for_blocker(ID).await;
 
     let arguments = ["--http", &address];
-    let [status, check] = ["status", "check"].map(|command| {
+    let [status, _] = ["status", "check"].map(|command| {
         let piped = setup.run_command(command, &arguments);
         assert!(!piped.stdout.contains('\u{1b}'), "{piped}");
 
@@ -127,7 +127,9 @@ async fn dead_row_is_reported_once_with_commands_that_work() {
     run_as_printed(rest.lines().next().unwrap()).assert_exit(0, &[]);
     assert_eq!(database.query_text(pending).await.unwrap(), "0");
 
+    assert_eq!(outboxd.stop().await, 0);
     database.execute(kill_row).await;
+    let check = setup.run_command("check", &[]).stdout;
     let discard = check.split('`').find(|code| code.contains("dead discard"));
     run_as_printed(discard.expect(&check).trim_start_matches("outboxd ")).assert_exit(0, &[]);
     assert_eq!(database.query_text(pending).await.unwrap(), "0");

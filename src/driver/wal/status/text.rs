@@ -67,7 +67,8 @@ impl SlotStatus {
     fn remarks(&self) -> Vec<Remark> {
         // A problem such as a lost slot has to be fixed before a gap is repaired.
         let mut remarks = self.problems.clone();
-        if self.causes.contains(&Cause::PositionLost) {
+        let gap_count = self.expected_gaps.iter().filter(|gap| gap.is_gap()).count();
+        if self.causes.contains(&Cause::PositionLost) && gap_count == 1 {
             // That finding already announces the gap, which cannot open before its fix.
             remarks.retain(|remark| {
                 !matches!(remark, Remark::Finding(finding) if finding.cause == Some(Cause::GapOpen))

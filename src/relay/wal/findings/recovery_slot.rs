@@ -50,8 +50,9 @@ pub(crate) fn add_recovery_slot(
         "the end of the WAL"
     };
     let fix = advice(format!(
-        "to resume from {start}, run `{}`",
-        command(config, "setup", "--apply --resume")
+        "keep the outbox's rows; to resume from {start}, run `{}`; `{}` then shows the gap",
+        command(config, "setup", "--apply --resume"),
+        command(config, "gaps list", "")
     ));
     let finding = Finding::error(format!("{loss} {state}"), fix);
     findings.insert(index.unwrap_or(0), finding.with_cause(Cause::PositionLost));
