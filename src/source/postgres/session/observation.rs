@@ -25,7 +25,7 @@ pub(crate) struct Observation {
     pub(crate) recovery_end: Option<Lsn>,
     /// The ancestors of the server's timeline, if the caller has looked them up.
     pub(crate) timelines: Vec<TimelineSwitch>,
-    /// The time at which the server was last started, unless the role may not ask for it.
+    /// The time at which the server was last started, if the server tells it.
     pub(crate) started_at: Option<i64>,
     pub(crate) slot: Option<ObservedSlot>,
     pub(crate) reads: SlotReads,
@@ -228,8 +228,9 @@ impl Database {
             let lsn: Option<PgLsn> = row.get(index);
             lsn.map(|lsn| Lsn::new(lsn.into()))
         };
+        // Delivery must not depend on this statement. Without its result, any start may be a restore.
         let started_at = match row.get(14) {
-            true => Some(self.start_time().await?),
+            true => self.start_time().await.ok(),
             false => None,
         };
         // Truncation yields the 32-bit id.
