@@ -287,7 +287,8 @@ async fn id_that_two_tables_have_is_discarded_only_with_its_table() {
 
     let arguments = ["--id", &ids[0], "--reason", "test"];
     let discard = polled.run_subcommand(&["dead", "discard"], &arguments);
-    discard.assert_exit(1, &["outboxd skip"]);
+    discard.assert_exit(1, &[]);
+    assert!(discard.stderr.contains("outboxd skip"), "{discard}");
 
     let arguments = [&arguments[..], &["--table", "public.other"]].concat();
     polled.run_command("skip", &arguments).assert_exit(0, &[]);
