@@ -185,7 +185,7 @@ async fn misconfigured_connectors_do_not_block_a_rollout() {
     let replica = || {
         let mut setup = Setup::new(&database);
         for (name, key, value) in [
-            ("typo", "slot.nmae", "x"),
+            ("typo", "outboxd.poison.polcy", "x"),
             ("password", "database.password", "wrong"),
             ("original", "slot.name", "copied_slot"),
             ("copy", "slot.name", "copied_slot"),
