@@ -319,7 +319,9 @@ impl TableReader for RowReader {
 
     async fn count(&self, table: &Table, selection: &RowSelection) -> Result<u64, DatabaseError> {
         let count = self.count_rows(table, selection).await;
-        self.end_turn().await?;
+        // Unlike a refused count, this failure leaves the transaction unusable.
+        let ended = self.end_turn().await;
+        ended.map_err(|error| DatabaseError::from(error).with_refusal(false))?;
         Ok(count?)
     }
 
