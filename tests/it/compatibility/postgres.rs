@@ -1,6 +1,7 @@
 //! Tests the deprecated items of `source::postgres` against a real server.
 
 use outboxd::config::{self, Environment};
+use outboxd::model::Lsn;
 use outboxd::source::postgres::pgoutput::{self, Message};
 use outboxd::source::postgres::walmsg::{self, WalMessage};
 use outboxd::source::postgres::{
@@ -26,6 +27,13 @@ async fn create_published_outbox() -> (TestDatabase, SourceOptions, Database) {
     let options = loaded.config.into_postgres().unwrap().source;
     let session = Database::connect(&options).await.unwrap();
     (database, options, session)
+}
+
+/// Returns the slot's confirmed position. Its text differs between versions, because PostgreSQL 19
+/// pads it with zeros.
+async fn confirmed_position(database: &TestDatabase) -> Lsn {
+    let text = database.slot_column("confirmed_flush_lsn").await.unwrap();
+    text.parse().unwrap()
 }
 
 /// Returns the raw pgoutput message of the first insert in the stream, as text.
@@ -60,8 +68,7 @@ async fn view_slot_returns_slot_created_by_create_slot() {
 
     let position = create_slot(&session, &options.slot).await.unwrap();
     assert_eq!(database.slot_column("plugin").await.unwrap(), "pgoutput");
-    let confirmed = database.slot_column("confirmed_flush_lsn").await.unwrap();
-    assert_eq!(position.to_string(), confirmed);
+    assert_eq!(confirmed_position(&database).await, position);
 
     let view = view_slot(&session, &options.slot).await.unwrap().unwrap();
     assert_eq!((view.confirmed_flush, view.active), (Some(position), false));
@@ -103,8 +110,7 @@ async fn peek_reads_pending_events_while_the_slot_is_in_use() {
     let (stream, inbound) = peeked.unwrap();
     let insert = read_first_insert(stream, inbound).await;
     assert!(insert.contains(&pending.to_string()), "{insert}");
-    let confirmed = database.slot_column("confirmed_flush_lsn").await.unwrap();
-    assert_eq!(confirmed, position.to_string());
+    assert_eq!(confirmed_position(&database).await, position);
 }
 
 #[tokio::test(flavor = "multi_thread")]
