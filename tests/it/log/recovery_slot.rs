@@ -379,10 +379,12 @@ async fn promotion_before_a_standby_has_followed_the_slot_back_opens_a_gap() {
         "SELECT pg_log_standby_snapshot(); SELECT pg_replication_slot_advance('{name}', pg_current_wal_lsn())"
     );
     let is_synchronised = "SELECT FROM pg_replication_slots WHERE slot_name = $1 AND NOT temporary";
+    // From PostgreSQL 19, the function waits for every slot, also for the recovery slot, which does
+    // not advance. The slots that it has synchronised before the timeout remain.
+    let sync = "SET LOCAL statement_timeout = '1s'; SELECT pg_sync_replication_slots()";
     eventually("the standby has the new slot", async || {
         database.execute(&advance).await;
-        let sync = on_standby.batch_execute("SELECT pg_sync_replication_slots()");
-        sync.await.ok()?;
+        let _ = on_standby.batch_execute(sync).await;
         on_standby.query_one(is_synchronised, &[name]).await.ok()
     })
     .await;
