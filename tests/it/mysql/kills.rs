@@ -22,10 +22,11 @@ const MAX_TRANSACTIONS: usize = 150;
 const TABLE: &str =
     "CREATE TABLE outbox (id bigint PRIMARY KEY, aggregatetype varchar(64) NOT NULL,
     aggregateid varchar(64) NOT NULL, payload json, a varchar(64), b varchar(64))";
-/// A cycle of migrations, at whose end the table is as it was.
+/// A cycle of migrations, at whose end the table is as it was. Without the lock, MySQL's rebuild of
+/// the table sometimes fails with a duplicate key that the writers never inserted.
 const MIGRATIONS: [&str; 6] = [
     "ALTER TABLE outbox ADD tenant varchar(64) AFTER id",
-    "ALTER TABLE outbox MODIFY a varchar(64) AFTER b",
+    "ALTER TABLE outbox MODIFY a varchar(64) AFTER b, LOCK=SHARED",
     "CREATE INDEX by_key ON outbox (aggregateid)",
     "CREATE TABLE _outbox_new LIKE outbox; ALTER TABLE _outbox_new MODIFY b varchar(64) AFTER a;
      RENAME TABLE outbox TO _outbox_old, _outbox_new TO outbox; DROP TABLE _outbox_old",
