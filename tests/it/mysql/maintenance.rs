@@ -165,7 +165,8 @@ async fn losses_without_an_alert_leave_the_evidence_of_maintenance() {
         "{OUTBOX_DDL}; ALTER TABLE outbox ADD created_at timestamp NOT NULL DEFAULT CURRENT_TIMESTAMP; \
          CREATE TABLE orders (id int); {OTHER_TABLES}"
     );
-    let server = Server::dedicated().start();
+    // GTIDs would be further evidence of a truncated file.
+    let server = Server::dedicated().without_gtids().start();
     let mut outbox = Outbox::with_table(&server, &ddl).await;
 
     // A row from before the first start is left out on purpose.

@@ -29,7 +29,9 @@ fn insert_with_text(first: u64, count: u64, bytes: u64) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_committed_rows_are_sent() {
-    let mut outbox = Outbox::new().await;
+    // With GTIDs, the server refuses a transaction that also writes to a MyISAM table.
+    let server = Server::dedicated().without_gtids().start();
+    let mut outbox = Outbox::on(&server).await;
     // The transactions of 300 rows are then too large to hold.
     outbox.setup.set("max.queue.size.in.bytes", "524288");
     let mut outboxd = outbox.start().await;

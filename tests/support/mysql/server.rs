@@ -164,6 +164,12 @@ impl ServerBuilder {
         self.with(&["--gtids"])
     }
 
+    /// Turns off the GTIDs that MySQL 9 has by default.
+    pub fn without_gtids(self) -> Self {
+        self.option("--gtid-mode=OFF")
+            .option("--enforce-gtid-consistency=OFF")
+    }
+
     /// Uses a certificate for localhost and 127.0.0.1. Otherwise MySQL has a self-signed one.
     pub fn tls(self) -> Self {
         self.with(&["--tls"])
