@@ -23,7 +23,7 @@ const TABLE: &str =
     "CREATE TABLE outbox (id bigint PRIMARY KEY, aggregatetype varchar(64) NOT NULL,
     aggregateid varchar(64) NOT NULL, payload json, a varchar(64), b varchar(64))";
 /// A cycle of migrations, at whose end the table is as it was. Without the lock, MySQL's rebuild of
-/// the table sometimes fails with a duplicate key that the writers never inserted.
+/// the table sometimes reports a duplicate key, although the writers insert each key once.
 const MIGRATIONS: [&str; 6] = [
     "ALTER TABLE outbox ADD tenant varchar(64) AFTER id",
     "ALTER TABLE outbox MODIFY a varchar(64) AFTER b, LOCK=SHARED",
