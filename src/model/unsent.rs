@@ -9,7 +9,7 @@ pub(crate) enum UnsentReason {
     KafkaPosition,
     /// It precedes Debezium's offset.
     DebeziumOffset,
-    /// It precedes the point at which the WAL diverges from the one that was delivered.
+    /// Only releases up to 0.1.5 skip for this reason. Its series remains for existing queries.
     CommonTimeline,
     /// The position in Kafka lists the polled row.
     RowDigest,

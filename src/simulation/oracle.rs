@@ -360,9 +360,9 @@ impl Oracle {
         }
     }
 
-    /// Records that the database has returned to a copy. That also voids a position that is stored
-    /// afterwards, for events which the former server has streamed.
-    pub(super) fn on_restore(&mut self) {
+    /// Records that a restore or a failover may have lost a streamed transaction. That also voids a position
+    /// that is stored afterwards, for events which the former server has streamed.
+    pub(super) fn on_wal_lost(&mut self) {
         for event in self.events.iter_mut().filter(|it| it.is_committed) {
             event.max_deliveries += 1;
         }

@@ -20,7 +20,7 @@ use crate::relay::delivery::{Delivery, Producer};
 use crate::relay::error::Failure;
 use crate::relay::gaps::wal::{Gaps, Stored};
 use crate::relay::stop::Stop;
-use crate::source::postgres::{Server, SlotServer, SourceOptions};
+use crate::source::postgres::{Server, SourceOptions};
 
 /// The time for which the first event waits until the publication's comment records the guarantee.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,32 +35,6 @@ pub(super) struct Resumption {
 }
 
 impl Resumption {
-    /// Reads the timeline history if the next stream needs it. The stream must not have started,
-    /// because the server may have no second replication connection.
-    pub(super) async fn prepare(
-        &mut self,
-        servers: &dyn SlotServer,
-        source: &SourceOptions,
-        server: &Server,
-    ) -> Result<(), Failure> {
-        let Some(divergence) = &mut self.divergence else {
-            return Ok(());
-        };
-
-        divergence.history = match servers.timeline_history(source, server).await {
-            Ok(history) => history,
-            Err(error) if error.class().is_transient() => return Err(error.into()),
-            Err(error) => {
-                let error = ErrorChain(&error);
-                tracing::warn!(
-                    "The timeline history is unavailable, so no event is skipped: {error}."
-                );
-                Vec::new()
-            }
-        };
-        Ok(())
-    }
-
     /// Makes a transactional delivery resume from its stored position.
     pub(super) fn resume(
         &mut self,

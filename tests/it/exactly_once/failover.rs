@@ -1,4 +1,5 @@
-//! A failover causes no duplicates, and a restored database loses no event.
+//! A failover that keeps the delivered transactions causes no duplicates. One that does not, or a
+//! restore, loses no event.
 
 use std::process::Command;
 
@@ -54,7 +55,7 @@ fn delivered_numbers(outbox: &Outbox) -> Vec<u32> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slot_that_lags_after_a_failover_causes_no_duplicates() {
+async fn lagging_slot_causes_duplicates_only_if_a_failover_loses_delivered_transactions() {
     let postgres = DedicatedPostgres::start();
     let mut outbox = Outbox::create(Source::Wal, Services::shared().with_postgres(&postgres)).await;
     outbox.create_topic("claim").await;
@@ -80,8 +81,9 @@ async fn slot_that_lags_after_a_failover_causes_no_duplicates() {
     insert_numbered(&outbox, 10..=40).await;
     let outboxd = setup.spawn();
     outbox.wait_until_delivered().await;
-    assert_eq!(delivered_numbers(&outbox), Vec::from_iter(1..=40));
-    outboxd.wait_for_log("were lost in a failover").await;
+    let expected = Vec::from_iter((1..=9).chain(6..=7).chain(10..=40));
+    assert_eq!(delivered_numbers(&outbox), expected);
+    outboxd.wait_for_log("lost in a failover").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,7 +106,7 @@ async fn restored_database_loses_no_event_although_positions_repeat() {
         let expected = Vec::from_iter(1..=20 + new_events);
         assert_eq!(delivered_numbers(&outbox), expected, "{}", outboxd.log());
         if source == Source::Wal {
-            outboxd.wait_for_log("probably restored").await;
+            outboxd.wait_for_log("lost in a failover or restore").await;
         }
         assert_eq!(outboxd.stop().await, 0);
     }

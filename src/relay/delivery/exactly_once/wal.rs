@@ -4,7 +4,8 @@
 //! skipped only if this is the WAL from which they were sent, which a restored database's is not,
 //! even with the same system identifier and timeline. They are therefore skipped tentatively, and
 //! nothing is confirmed until the stored transaction itself appears. If it does not, the stream
-//! restarts, and skips only what the timeline history shows to be common to both WALs.
+//! restarts, and skips nothing. Neither the timeline history nor the commit times would be proof,
+//! because a copy can diverge on the old timeline, and its clock can be behind.
 
 mod skip;
 #[cfg(test)]
@@ -19,7 +20,7 @@ use super::{Journal, restart};
 use crate::model::{Begin, Lsn, UnsentReason, Xid};
 use crate::relay::error::Failure;
 use crate::sink::SinkError;
-use crate::source::postgres::{SystemIdentity, TimelineSwitch};
+use crate::source::postgres::SystemIdentity;
 use skip::{LastDeliveredRow, Skip};
 
 /// The stream that a journal follows.
@@ -41,8 +42,6 @@ pub(crate) struct Divergence {
     /// Whether the stream passed the position. Otherwise it was beyond the end of the WAL, which
     /// can also mean that the end was out of date.
     is_certain: bool,
-    /// The server's timeline history.
-    pub(crate) history: Vec<TimelineSwitch>,
 }
 
 /// The place of a row in its transaction. Unlike a count of rows, it does not depend on which other
@@ -129,7 +128,6 @@ impl WalJournal {
                 Skip::Until { anchor, .. } if anchor.commit_lsn.is_none() => {
                     UnsentReason::DebeziumOffset
                 }
-                Skip::Before { .. } => UnsentReason::CommonTimeline,
                 _ => UnsentReason::KafkaPosition,
             },
             skip,
@@ -163,19 +161,11 @@ impl WalJournal {
         };
         let transaction = Transaction { begin, checksum };
 
-        match &self.skip {
-            Skip::Until { anchor, .. } if anchor.is_in(transaction) => {
-                let LastDeliveredRow { row, start_lsn, .. } = *anchor;
-                self.skip = Skip::Through { row, start_lsn };
-            }
-            Skip::Before { lsn, time } => {
-                // A non-transactional message has no commit time to show that it is older.
-                let is_later = begin.xid == Xid::NONE || begin.commit_time.unix_micros() > *time;
-                if begin.final_lsn >= *lsn || is_later {
-                    self.skip = Skip::Nothing;
-                }
-            }
-            Skip::Nothing | Skip::Until { .. } | Skip::Through { .. } => {}
+        if let Skip::Until { anchor, .. } = &self.skip
+            && anchor.is_in(transaction)
+        {
+            let LastDeliveredRow { row, start_lsn, .. } = *anchor;
+            self.skip = Skip::Through { row, start_lsn };
         }
 
         self.transaction = Some(transaction);
@@ -221,7 +211,6 @@ impl WalJournal {
     fn is_delivered(&mut self, begin: Begin) -> Result<bool, Failure> {
         match &mut self.skip {
             Skip::Nothing => Ok(false),
-            Skip::Before { .. } => Ok(true),
             Skip::Through { row, .. } => Ok(self.row <= *row),
             Skip::Until {
                 anchor,
@@ -309,7 +298,6 @@ impl WalJournal {
         self.has_diverged.then(|| Divergence {
             position: self.resumed_from.clone(),
             is_certain: true,
-            history: Vec::new(),
         })
     }
 }

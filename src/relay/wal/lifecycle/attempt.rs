@@ -218,11 +218,10 @@ impl WalRelay<'_> {
     }
 
     /// Opens the replication stream, on the server that the preflight has checked.
-    async fn connect(&mut self, prepared: &PreparedStream) -> Result<Connection, Failure> {
+    async fn connect(&self, prepared: &PreparedStream) -> Result<Connection, Failure> {
         let servers = self.gaps.servers();
         let source = &self.config.source;
         let server = &prepared.server;
-        Box::pin(self.resumption.prepare(servers, source, server)).await?;
 
         let identity = self.config.identity();
         let timeout = prepared.wal_sender_timeout_override;

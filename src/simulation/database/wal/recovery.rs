@@ -16,6 +16,9 @@ impl State {
     /// Promotes a standby with its own copy of the slot. It can lack the last transactions.
     pub(super) fn fail_over(&mut self) {
         self.lose_transactions(fastrand::usize(..4), "the standby lacks");
+        if self.decoded > self.wal_end {
+            self.world.oracle().on_wal_lost();
+        }
         self.timelines.push(TimelineSwitch {
             timeline: self.identity().timeline,
             end: Lsn::new(self.wal_end),
@@ -36,7 +39,7 @@ impl State {
             self.recovery_end = None;
         }
 
-        self.world.oracle().on_restore();
+        self.world.oracle().on_wal_lost();
         self.record_new_server(Fault::Restore);
     }
 

@@ -167,6 +167,7 @@ impl Sender {
             unsent.extend(message);
         }
         *position = next.commit + RECORD_BYTES;
+        state.decoded = state.decoded.max(*position);
         state.reads += 1;
     }
 

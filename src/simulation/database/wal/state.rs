@@ -70,6 +70,8 @@ pub(super) struct State {
     pub(super) earlier_positions: Vec<u64>,
     pub(super) holder: Option<Holder>,
     pub(super) last_pid: i32,
+    /// The end of the furthest transaction that a walsender has decoded.
+    pub(super) decoded: u64,
     /// The transactions that the slot has decoded, and the number of resets of that statistic.
     pub(super) reads: u64,
     pub(super) resets: i64,
@@ -114,6 +116,7 @@ impl State {
             earlier_positions: Vec::new(),
             holder: None,
             last_pid: 100,
+            decoded: 0,
             reads: 0,
             resets: 0,
             bypassed: Vec::new(),

@@ -35,11 +35,6 @@ pub(super) enum Skip {
         row: RowMark,
         start_lsn: Option<Lsn>,
     },
-    /// The transactions that commit before this position and time.
-    Before {
-        lsn: Lsn,
-        time: i64,
-    },
 }
 
 impl Skip {
@@ -54,7 +49,7 @@ impl Skip {
     ///
     /// # Errors
     /// Fails if the position is beyond the end of the WAL for the first time. `divergence` then
-    /// makes the next stream judge it by the timeline history.
+    /// makes the next stream give it up, unless that end was only out of date.
     pub(super) fn for_own_position(
         own: &OwnFields,
         origin: &WalOrigin,
@@ -72,43 +67,24 @@ impl Skip {
 
         let commit_lsn = Lsn::new(own.commit_lsn);
         let is_beyond_wal = commit_lsn >= origin.system.wal_end;
-        let history = match divergence {
-            Some(divergence) if divergence.is_certain || is_beyond_wal => &divergence.history,
-            _ if !is_beyond_wal => return Ok(Self::until(Some(LastDeliveredRow::of_own(own)))),
+        match divergence {
+            Some(divergence) if divergence.is_certain || is_beyond_wal => {
+                tracing::warn!(
+                    "The last delivered transaction, which committed at {commit_lsn}, is not in the server's WAL, \
+                     so it was lost in a failover or restore. Delivery starts at the slot's position, and events \
+                     after it that were delivered before may be duplicated."
+                );
+                Ok(Self::Nothing)
+            }
+            _ if !is_beyond_wal => Ok(Self::until(Some(LastDeliveredRow::of_own(own)))),
             _ => {
                 *divergence = Some(Divergence {
                     position: position.to_vec(),
                     is_certain: false,
-                    history: Vec::new(),
                 });
-                return Err(not_in_wal());
+                Err(not_in_wal())
             }
-        };
-
-        // The WAL has diverged. Only what precedes the end of the position's timeline is common.
-        let switch = history
-            .iter()
-            .find(|switch| switch.timeline == own.timeline);
-        let Some(lsn) = switch
-            .map(|switch| switch.end)
-            .filter(|end| *end <= commit_lsn)
-        else {
-            tracing::warn!(
-                "The last delivered transaction, which committed at {commit_lsn}, is not in the server's WAL, \
-                 so the database was probably restored. Delivery starts at the slot's position, and events \
-                 after it that were delivered before the restore will be duplicated."
-            );
-            return Ok(Self::Nothing);
-        };
-        tracing::warn!(
-            "The transactions from {lsn} to {commit_lsn} were lost in a failover or restore, but their events \
-             were delivered. Delivery continues with the new timeline."
-        );
-
-        // The time guards against a copy of the database that diverged on the same timeline. Concurrent
-        // commits can have their times in another order than their positions, which only causes duplicates.
-        let time = own.commit_time;
-        Ok(Self::Before { lsn, time })
+        }
     }
 }
 

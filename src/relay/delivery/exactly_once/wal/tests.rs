@@ -77,17 +77,9 @@ fn position_after(rows: usize) -> Vec<u8> {
 }
 
 /// Reconnects like the connector until a stream ends without an error, and returns what was sent.
-fn resume(
-    position: &[u8],
-    origin: &WalOrigin,
-    wal: &[Tx],
-    history: &[TimelineSwitch],
-) -> Vec<usize> {
+fn resume(position: &[u8], origin: &WalOrigin, wal: &[Tx]) -> Vec<usize> {
     let mut divergence: Option<Divergence> = None;
     for _ in 0..3 {
-        divergence
-            .iter_mut()
-            .for_each(|it| it.history = history.to_vec());
         let Ok(mut journal) = WalJournal::resume(origin.clone(), Some(position), &mut divergence)
         else {
             continue;
@@ -113,7 +105,7 @@ fn without_own_fields(position: &[u8]) -> Vec<u8> {
 #[test]
 fn stream_resumes_after_any_row() {
     for rows in 1..=8 {
-        let sent = resume(&position_after(rows), &origin(1, 500), &wal(), &[]);
+        let sent = resume(&position_after(rows), &origin(1, 500), &wal());
         assert_eq!(sent, Vec::from_iter(rows..8));
     }
 }
@@ -146,7 +138,6 @@ fn debezium_offset_duplicates_only_rows_that_share_its_position() {
             &without_own_fields(&position_after(rows)),
             &origin(1, 500),
             &wal(),
-            &[],
         )
     };
     assert_eq!(sent(1), [1, 2, 3, 4, 5, 6, 7]);
@@ -163,7 +154,7 @@ fn debezium_offset_of_a_snapshot_or_a_begin_skips_no_row_of_its_own() {
             .as_object_mut()
             .unwrap()
             .extend(extra.as_object().unwrap().clone());
-        resume(offset.to_string().as_bytes(), &origin(1, 500), &wal(), &[]).len()
+        resume(offset.to_string().as_bytes(), &origin(1, 500), &wal()).len()
     };
     assert_eq!(offset(json!({"messageType": "INSERT"})), 7);
     assert_eq!(offset(json!({"messageType": "BEGIN"})), 8);
@@ -176,7 +167,7 @@ fn debezium_offset_of_a_snapshot_or_a_begin_skips_no_row_of_its_own() {
 #[test]
 fn position_behind_the_slot_skips_nothing() {
     assert_eq!(
-        resume(&position_after(1), &origin(1, 500), &wal()[1..], &[]).len(),
+        resume(&position_after(1), &origin(1, 500), &wal()[1..]).len(),
         7
     );
 }
@@ -187,15 +178,9 @@ fn restored_database_loses_no_event() {
     let mut replayed = wal();
     replayed[1..].iter_mut().for_each(|tx| tx.time -= 1);
     for position in [position_after(7), without_own_fields(&position_after(7))] {
-        assert_eq!(resume(&position, &origin(1, 500), &replayed, &[]).len(), 8);
-        assert_eq!(
-            resume(&position, &origin(1, 500), &replayed[..2], &[]).len(),
-            6
-        );
-        assert_eq!(
-            resume(&position, &origin(1, 350), &replayed[..2], &[]).len(),
-            6
-        );
+        assert_eq!(resume(&position, &origin(1, 500), &replayed).len(), 8);
+        assert_eq!(resume(&position, &origin(1, 500), &replayed[..2]).len(), 6);
+        assert_eq!(resume(&position, &origin(1, 350), &replayed[..2]).len(), 6);
     }
 }
 
@@ -221,57 +206,17 @@ fn outdated_end_of_the_wal_causes_no_duplicates() {
 }
 
 #[test]
-fn failover_skips_only_the_common_wal() {
-    let history = |end| {
-        [TimelineSwitch {
-            timeline: 1,
-            end: Lsn::new(end),
-        }]
-    };
+fn failover_skips_only_if_the_stored_transaction_has_survived() {
     let position = position_after(7);
-    assert_eq!(
-        resume(&position, &origin(2, 500), &wal(), &history(450)),
-        [7]
-    );
-    // The standby lacked the last two transactions, and has new ones in their place.
+    assert_eq!(resume(&position, &origin(2, 500), &wal()), [7]);
+
+    // A copy whose clock was behind has written other transactions, and was promoted later.
     let mut promoted = wal();
-    promoted[1..].iter_mut().for_each(|tx| tx.time += 1);
+    promoted.iter_mut().for_each(|tx| tx.time -= 1);
     for wal_end in [350, 500] {
-        let sent = resume(
-            &position,
-            &origin(2, wal_end),
-            &promoted[..2],
-            &history(208),
-        );
-        assert_eq!(sent, [1, 2, 3, 4, 5]);
+        let sent = resume(&position, &origin(2, wal_end), &promoted[..2]);
+        assert_eq!(sent, [0, 1, 2, 3, 4, 5]);
     }
-    // A copy diverged on the old timeline, and was promoted later.
-    promoted[0].time = wal()[2].time + 1;
-    assert_eq!(
-        resume(&position, &origin(2, 500), &promoted, &history(208)).len(),
-        8
-    );
-}
-
-#[test]
-fn message_without_a_commit_time_is_not_skipped_after_a_failover() {
-    let position = position_after(7);
-    let mut divergence = Some(Divergence {
-        position: position.clone(),
-        is_certain: true,
-        history: vec![TimelineSwitch {
-            timeline: 1,
-            end: Lsn::new(208),
-        }],
-    });
-    let mut journal = WalJournal::resume(origin(2, 500), Some(&position), &mut divergence).unwrap();
-
-    let message = Begin {
-        xid: Xid::NONE,
-        ..begin(&wal()[0])
-    };
-    journal.begin(message, b"event");
-    assert!(!journal.on_row(Lsn::new(110), true).unwrap());
 }
 
 #[test]
@@ -280,7 +225,7 @@ fn position_of_another_system_or_slot_is_ignored() {
     other_system.system.system_id.push('0');
     other_slot.slot.push('2');
     for origin in [other_system, other_slot] {
-        assert_eq!(resume(&position_after(7), &origin, &wal(), &[]).len(), 8);
+        assert_eq!(resume(&position_after(7), &origin, &wal()).len(), 8);
     }
 }
 
@@ -296,8 +241,7 @@ fn row_at_the_end_of_a_message_is_not_taken_for_it() {
         resume(
             &journal.capture_position().unwrap(),
             &origin(1, 500),
-            &wal(),
-            &[]
+            &wal()
         )
         .len(),
         8
@@ -358,7 +302,7 @@ fn position_without_a_start_resumes_but_proves_no_range() {
     let fields = position.as_object_mut().unwrap();
     fields.remove("outboxd_start_lsn").unwrap();
     let position = position.to_string().into_bytes();
-    let sent = resume(&position, &origin(1, 500), &wal(), &[]);
+    let sent = resume(&position, &origin(1, 500), &wal());
     assert_eq!(sent, Vec::from_iter(3..8));
     assert_eq!(proven_ranges(&position, 150, &wal()), [None; 3]);
 }
@@ -398,7 +342,7 @@ fn position_within_a_change_covers_only_its_earlier_parts() {
         );
 
         // Neither the router nor Debezium would skip the row.
-        assert_eq!(resume(&position, &origin(1, 500), &wal(), &[]).len(), 8);
+        assert_eq!(resume(&position, &origin(1, 500), &wal()).len(), 8);
         assert_eq!(
             serde_json::from_slice::<Value>(&position).unwrap()["lsn"],
             100
