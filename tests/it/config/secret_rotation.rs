@@ -8,7 +8,7 @@ use crate::support::restricted_kafka::login_options;
 use crate::support::role::state_topic;
 use crate::support::secured_kafka::{Listener, PLAIN_MODULE, SCRAM_MODULE, certificates};
 use crate::support::services::{DedicatedKafka, Services, scratch_dir};
-use crate::support::{eventually, http, topic};
+use crate::support::{eventually, topic};
 
 /// Part of the line that is logged when new credentials replace a producer.
 const ACCEPTED: &str = "the brokers accept the new ones";
@@ -38,12 +38,6 @@ impl CredentialsFile {
 
 fn path_str(file: &Path) -> &str {
     file.to_str().expect("path should be valid UTF-8")
-}
-
-async fn restart(outboxd: &Outboxd) {
-    let address = outboxd.wait_for_http_address().await;
-    let (code, body) = http::request(&address, "POST", "/connectors/test/restart", "").await;
-    assert!((200..300).contains(&code), "{code}: {body}");
 }
 
 /// Mimics Vault's database secrets engine: each rotation creates a role and revokes the old one.
@@ -140,7 +134,7 @@ async fn kafka_credentials_reload_on_auth_failure_and_connector_restart() {
     secrets.rotate("v-3", "S3cr3t-3");
     database.insert_event("CLM-2", "{}").await;
     database.wait_until_confirmed().await;
-    restart(&outboxd).await;
+    outboxd.restart_connector().await;
     auth_fails(&outboxd).await;
     secrets.rotate("v-2", "S3cr3t-2");
     database.insert_event("CLM-3", "{}").await;

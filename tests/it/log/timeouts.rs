@@ -5,7 +5,7 @@ use crate::support::outboxd::Setup;
 use crate::support::proxy::{Direction, Fault, Proxy};
 use crate::support::reconnect_loop::{EVENT_BYTES, assert_only_progress_recovers};
 use crate::support::services::{DedicatedPostgres, Services, postgres_version};
-use crate::support::{eventually, http, topic};
+use crate::support::{eventually, topic};
 
 /// With `wal_sender_timeout=0`, a dead client would hold the slot until TCP times out.
 #[tokio::test(flavor = "multi_thread")]
@@ -51,9 +51,7 @@ async fn restart_ends_a_start_that_a_silent_proxy_blocks() {
     }
     execute(&lock_holder, "ROLLBACK").await;
 
-    let address = outboxd.wait_for_http_address().await;
-    let (code, body) = http::request(&address, "POST", "/connectors/test/restart", "").await;
-    assert_eq!(code, 204, "{body}");
+    outboxd.restart_connector().await;
     database.wait_until_confirmed().await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }

@@ -1,10 +1,10 @@
 //! An unauthorised topic or a missing partition blocks its events without losing any.
 
 use crate::support::database::TestDatabase;
+use crate::support::deduplicate;
 use crate::support::outboxd::{Setup, State};
 use crate::support::services::{DedicatedKafka, Services, run_dev_script};
 use crate::support::topic::{self, Record};
-use crate::support::{deduplicate, http};
 
 fn insert_event_sql(aggregate_type: &str, key: &str) -> String {
     format!(
@@ -111,8 +111,7 @@ async fn assert_no_dead_letters(
 
     fix(kafka, &topic).await;
     // Restart rather than wait for the automatic retry.
-    let address = outboxd.wait_for_http_address().await;
-    http::request(&address, "POST", "/connectors/test/restart", "").await;
+    outboxd.restart_connector().await;
     database.wait_until_confirmed().await;
     let records = topic::read_all(kafka, &topic);
     let record_keys: Vec<String> = records.iter().map(Record::key_text).collect();

@@ -174,6 +174,13 @@ impl Outboxd {
         assert_eq!(code, 202, "{body}");
     }
 
+    /// Restarts the connector within its process, and asserts that the request is accepted.
+    pub async fn restart_connector(&self) {
+        let address = self.wait_for_http_address().await;
+        let (code, body) = http::request(&address, "POST", "/connectors/test/restart", "").await;
+        assert_eq!(code, 204, "{body}");
+    }
+
     /// Sends SIGTERM and returns the exit code.
     pub async fn stop(&mut self) -> i32 {
         self.signal("TERM");
