@@ -233,8 +233,13 @@ fn choose_workload(
     for (fault, victim) in poisons[..rng.usize(2..=3)].iter().zip(victims) {
         let events = &mut actions[victim].1;
         let event = rng.choice(events.iter_mut()).unwrap();
+        // Like a snapshot's, the skip of a backfill's row needs a running instance or a real server.
+        let is_unskippable = options.source == Source::Wal
+            && event.table == 1
+            && options.exits_on_fatal
+            && !options.has_dead_letters;
         match fault {
-            _ if !faults.contains(fault) => {}
+            _ if !faults.contains(fault) || is_unskippable => {}
             Fault::OversizedEvent => event.size = SIZE_LIMIT + 200,
             _ => event.route = INVALID_ROUTE,
         }

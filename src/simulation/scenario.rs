@@ -280,7 +280,9 @@ impl Scenario {
         use Fault::*;
         let exceptions = [DelayedRequest, Freeze, LostPosition, LostSlot, NewTableList];
         let has_had = |fault| self.world.has_had(fault);
-        !self.world.options.has_router && !exceptions.into_iter().any(has_had)
+        // A replica that has lost the slot unawares still retries its records.
+        let may_send_late = self.replicas.len() > 1 && has_had(BrokerOutage);
+        !self.world.options.has_router && !may_send_late && !exceptions.into_iter().any(has_had)
     }
 
     /// Ends the faults of requests, and requires that everything is delivered, that the replicas

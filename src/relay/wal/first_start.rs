@@ -273,6 +273,10 @@ impl<'c> FirstStart<'c> {
         unsent_rows: Option<&str>,
     ) -> Result<(), SourceError> {
         let source = &self.config.source;
+        if self.gaps.slot_position().is_some() && !source.drop_on_stop {
+            self.gaps.store().record_loss(session).await?;
+        }
+
         let position = match held {
             Some(held) => {
                 self.holding_slot.note_coverage(session).await?;

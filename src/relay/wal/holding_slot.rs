@@ -134,7 +134,8 @@ impl<'c> HoldingSlot<'c> {
             }
         };
         let held = slot.confirmed_flush_lsn.unwrap_or_default().offset();
-        if note.gap.is_none() && note.position.is_some_and(|noted| noted < held) {
+        // After a restore, a slot that was created again can also be behind the first one.
+        if note.gap.is_none() && note.position.is_some_and(|noted| noted != held) {
             let gap =
                 self.gaps
                     .open_first_start_gap(database, self.describe_loss("disappeared"), &note);
@@ -317,7 +318,7 @@ impl<'c> HoldingSlot<'c> {
             return Ok(());
         }
         self.gaps.on_position_held(database, &self.name).await?;
-        self.store(database).await
+        self.store_loss(database).await
     }
 
     /// Records that the slot has a position, which is not older than the note.
@@ -332,7 +333,7 @@ impl<'c> HoldingSlot<'c> {
         note.gap = None;
         note.set_unfinished_snapshot(self.unfinished_snapshot());
         note.has_outbox |= has_outbox;
-        if note.has_outbox && (note.position.is_some() || self.gaps.store().is_topic()) {
+        if note.has_outbox {
             let slot = database.slot_facts(&self.name).await?;
             note.position = slot
                 .and_then(|slot| slot.confirmed_flush_lsn)

@@ -142,7 +142,7 @@ impl Database for WalDatabase {
 
         let source = &launch.config.source;
         match self.client(launch).connect(source, None).await {
-            Ok(session) => lost_slot::resume(&*session, source).await.is_ok(),
+            Ok(session) => lost_slot::resume(&*session, launch.config).await.is_ok(),
             Err(_) => false,
         }
     }

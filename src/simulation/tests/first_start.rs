@@ -117,6 +117,40 @@ fn holding_slot_that_is_lost_in_a_failover_becomes_a_gap() {
     }
 }
 
+/// The second holding slot is created without the note, and is behind the first after a restore.
+#[test]
+fn holding_slot_that_is_replaced_while_the_note_is_unavailable_becomes_a_gap() {
+    for (owns_publication, fault) in [(true, Fault::Failover), (false, Fault::Restore)] {
+        let options = Options {
+            owns_publication,
+            has_offsets_topic: true,
+            ..FIRST_START
+        };
+        check(options, &[Fault::Crash, fault], async |run| {
+            run.commit_each(&vec![event("old"); 10]).await;
+            run.remove_topic("claims");
+            run.start(0);
+            seconds(5).await;
+            run.stop().await;
+
+            // Two restores lose more WAL than the next transaction writes.
+            (0..2).for_each(|_| run.database.inject(fault));
+            run.commit(&[deleted("k")]).await;
+            if owns_publication {
+                run.database.inject(Fault::NewOwner);
+            }
+            run.set_store_down(true);
+            run.start(0);
+            seconds(30).await;
+
+            run.set_store_down(false);
+            run.create_topic("claims");
+            run.finish().await;
+            assert_eq!(run.database.definite_gaps(), 1);
+        });
+    }
+}
+
 #[test]
 fn table_that_comes_later_has_each_event_delivered_once() {
     for has_snapshot in [true, false] {

@@ -136,3 +136,30 @@ fn new_owner_notices_a_loss_that_only_the_unavailable_topic_shows() {
         run.finish().await;
     });
 }
+
+/// The process has created the new slot, but has not stored its gap. The promoted server's statistics
+/// cannot tell that slot from one which a killed process has read.
+#[test]
+fn slot_that_a_start_has_replaced_gets_its_gap_after_a_crash_and_a_failover() {
+    for has_snapshot in [false, true] {
+        let options = Options {
+            has_snapshot,
+            ..WITH_TOPIC
+        };
+        check(options, &[Fault::Crash, Fault::Failover], async |run| {
+            run.start(0);
+            run.deliver(&[event("a")]).await;
+            run.crash().await;
+            run.database.inject(Fault::LostSlot);
+            run.commit(&[deleted("b")]).await;
+
+            let has_slot = || !run.database.is_slot_lost() && run.database.pending().is_empty();
+            run.catch("the slot exists", has_slot).await;
+            run.crash().await;
+            run.database.inject(Fault::Failover);
+
+            run.finish().await;
+            assert_ne!(run.database.definite_gaps(), 0);
+        });
+    }
+}

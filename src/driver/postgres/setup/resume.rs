@@ -32,6 +32,16 @@ pub(super) async fn resume(
 
     let moves = survey.situation.resumption();
     let moves = moves.map_err(|refusal| describe_refusal(refusal, survey))?;
+    // The loss grows until the slot exists, so a failure of the store must not delay that.
+    if moves.contains(&Move::ResumeAtEnd)
+        && survey.stored.has_checkpoint()
+        && let Err(error) = survey.store.record_loss(database).await
+    {
+        tracing::warn!(
+            "Could not record the loss of replication slot {name}, so start outboxd before the server restarts: {error}."
+        );
+    }
+
     for change in moves {
         apply_move(database, options, *change).await.map_err(|error| {
             CommandError::Failed(format!(

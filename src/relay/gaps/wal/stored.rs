@@ -127,6 +127,12 @@ pub(super) struct PublicationCheckpoint {
     /// Whether the recorded position is that of a recovery slot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_held: bool,
+    /// Whether the slot was lost after this checkpoint, so that any slot of its name is a replacement.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_lost: bool,
+    /// The server's time at the writer's last observation. Releases up to 0.1.5 store none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) observed_at: Option<i64>,
     /// The updates and deletes that have been streamed, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) operations: Option<Operations>,
@@ -209,7 +215,7 @@ impl Stored {
         self.record.as_ref().map(|record| record.confirmed)
     }
 
-    pub(in crate::relay) const fn has_checkpoint(&self) -> bool {
+    pub(crate) const fn has_checkpoint(&self) -> bool {
         self.gaps.checkpoint.is_some()
     }
 

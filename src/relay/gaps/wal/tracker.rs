@@ -98,6 +98,8 @@ pub(super) struct Tracker {
     /// The first transaction whose events were streamed since the slot last moved.
     pub(super) first_xid: Option<Xid>,
     phase: Phase,
+    /// The server's time at the last observation.
+    observed_at: Option<i64>,
     /// What this process saw when it began to read while its store was denied.
     unjudged_start: Option<Observation>,
     anchor: KnownSlotPosition,
@@ -251,6 +253,7 @@ impl Tracker {
         occasion: Occasion,
         predates_slot: bool,
     ) -> Vec<Gap> {
+        self.observed_at = Some(now.time);
         let publication = self.usable_publication(now);
         let Some(slot) = &now.slot else {
             self.interruptions = Interruptions::default();

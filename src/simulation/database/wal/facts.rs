@@ -56,6 +56,17 @@ pub(super) fn index_of(id: RelationId) -> usize {
     index.expect("a known table")
 }
 
+/// Returns the observation of a holding or recovery slot at this position.
+pub(super) fn unread_slot(position: u64) -> ObservedSlot {
+    ObservedSlot {
+        confirmed: Lsn::new(position),
+        catalog_xmin: None,
+        is_synced: false,
+        holder: None,
+        is_held_by_relay: false,
+    }
+}
+
 fn column_names(outbox: &OutboxFacts) -> Vec<String> {
     let columns = outbox.columns.iter();
     columns.map(|column| column.column.name.clone()).collect()
@@ -184,17 +195,17 @@ impl State {
 
     fn observe_publication(&self, tables: &[RelationId]) -> Option<ObservedPublication> {
         let catalog = &self.catalog;
-        let created_by = catalog.publication?.xid;
+        let changed_by = catalog.publication?.xid;
         let entry = |id: &RelationId| Some((id.0, catalog.entries[index_of(*id)]?.xid));
         let entries = Vec::from_iter(tables.iter().filter_map(entry));
         Some(ObservedPublication {
             may_alter: self.catalog.is_owned,
             fingerprint: PublicationFingerprint {
-                publication: (1, created_by),
+                publication: (1, changed_by),
                 entries: entries.iter().map(|(id, xid)| i64::from(id * xid)).sum(),
                 ..PublicationFingerprint::default()
             },
-            changed_by: created_by,
+            changed_by,
             commands: entries.iter().map(|(_, xid)| (*xid, 0, 0)).collect(),
             members: catalog.entries.iter().flatten().count() as u32,
             entries,

@@ -96,12 +96,15 @@ impl State {
         }
     }
 
-    /// Records that the current rows are sent before the stream, which begins earlier. A row can
-    /// therefore be duplicated, and pass an event that only the stream has.
     pub(super) fn on_resumed_snapshot(&self) {
         self.world
             .on_reached("database", Milestone::RepeatedSnapshot);
+        self.on_rows_read_again();
+    }
 
+    /// Records that the current rows are sent before the stream, which begins earlier. A row can
+    /// therefore be duplicated, and pass an event that only the stream has.
+    pub(super) fn on_rows_read_again(&self) {
         let mut oracle = self.world.oracle();
         oracle.allow_duplicates();
         for (_, row) in self.committed_rows().filter(|(_, row)| row.is_deleted) {

@@ -1,11 +1,13 @@
 //! The loss of the simulated slot, and the recovery slot that ends it.
 
 use super::state::State;
-use crate::model::{Lsn, SlotName};
+use crate::config::PostgresSettings;
+use crate::model::SlotName;
+use crate::relay::WalStore;
 use crate::relay::wal::{Move, apply_move};
 use crate::simulation::fault::Fault;
 use crate::simulation::milestone::Milestone;
-use crate::source::postgres::{ObservedSlot, SlotFacts, SlotSession, SourceError, SourceOptions};
+use crate::source::postgres::{SlotFacts, SlotSession, SourceError};
 
 #[derive(Default)]
 pub(super) struct SlotLoss {
@@ -32,16 +34,6 @@ impl State {
 
     pub(super) fn recovery_slot_facts(&self) -> Option<SlotFacts> {
         Some(self.unread_slot_facts(self.loss.held?))
-    }
-
-    pub(super) fn observe_recovery_slot(&self) -> Option<ObservedSlot> {
-        Some(ObservedSlot {
-            confirmed: Lsn::new(self.loss.held?),
-            catalog_xmin: None,
-            is_synced: false,
-            holder: None,
-            is_held_by_relay: false,
-        })
     }
 
     /// Drops the slot, if it is the only one and is on record as read. Returns whether it has.
@@ -156,8 +148,9 @@ impl State {
 /// Does what `outboxd setup --apply --resume` does.
 pub(super) async fn resume(
     session: &dyn SlotSession,
-    source: &SourceOptions,
+    config: &PostgresSettings,
 ) -> Result<(), SourceError> {
+    let source = &config.source;
     session.claim_slot(&source.slot).await?;
     if session.slot_facts(&source.slot).await?.is_some() {
         return Ok(());
@@ -166,7 +159,10 @@ pub(super) async fn resume(
     let recovery = session.slot_facts(&source.slot.recovery()).await?;
     let change = match recovery {
         Some(_) => Move::ResumeFromRecovery,
-        None => Move::ResumeAtEnd,
+        None => {
+            WalStore::for_command(config).record_loss(session).await?;
+            Move::ResumeAtEnd
+        }
     };
     apply_move(session, source, change).await
 }

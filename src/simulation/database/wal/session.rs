@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use tokio::time::sleep;
 
-use super::facts::{OUTBOXES, index_of};
+use super::facts::{OUTBOXES, index_of, unread_slot};
 use super::reader::{Reader, to_stored};
 use super::state::{SYSTEM_ID, State};
 use super::{Postgres, Result};
@@ -304,10 +304,15 @@ impl SlotSession for CatalogSession {
     async fn observe(&self, options: &SourceOptions, tables: &[RelationId]) -> Result<Observation> {
         let observe = self.query(|state| {
             let mut now = state.observe(tables);
-            if state.is_recovery_slot(&options.slot) {
-                now.slot = state.observe_recovery_slot();
-                now.reads.transactions = 0;
-            }
+            let stand_in = if state.is_recovery_slot(&options.slot) {
+                state.loss.held
+            } else if state.is_holding_slot(&options.slot) {
+                state.held
+            } else {
+                return now;
+            };
+            now.slot = stand_in.map(unread_slot);
+            now.reads.transactions = 0;
             now
         });
         observe.await
@@ -400,7 +405,7 @@ impl SlotSession for CatalogSession {
                 state
                     .world
                     .on_reached("database", Milestone::ResumedBackfill);
-                state.world.oracle().allow_duplicates();
+                state.on_rows_read_again();
             }
             state.existing_rows(snapshot.map_or(u64::MAX, |name| name.parse().unwrap()))
         });

@@ -103,6 +103,18 @@ impl State {
     pub(super) fn change_owner(&mut self) {
         self.catalog.is_owned = !self.catalog.is_owned;
 
+        // PostgreSQL rewrites the publication's row each time, which starts an audit. That would excuse
+        // most losses, so it is simulated only if the topic knows of an unlisted table. If a start cannot
+        // read the topic, the audit is all that covers that table (docs/concepts/gaps.md).
+        if self.catalog.is_owned && self.text_in(Store::Topic).contains("unlisted_since") {
+            let xid = self.assign_xid();
+            self.append_replicated();
+            self.catalog
+                .publication
+                .iter_mut()
+                .for_each(|it| it.xid = xid);
+        }
+
         let actor = format_args!("publication owned={}", self.catalog.is_owned);
         self.world.on_effect(actor, Fault::NewOwner);
     }

@@ -20,6 +20,8 @@ pub(crate) struct KnownSlot<'k> {
     pub(crate) stored_mark: Option<&'k GapBoundary>,
     /// The position up to which a standby's copy of the slot may be ahead, because ours was moved back.
     pub(crate) moved_back_from: Option<Lsn>,
+    /// Whether the slot is on record as lost since.
+    pub(crate) is_lost: bool,
     /// Whether a relay may have read the slot since, without being able to record that.
     pub(crate) may_have_unrecorded_reader: bool,
 }
@@ -41,6 +43,8 @@ pub(crate) enum SlotReason {
     /// An operator has announced an upgrade of the server, which creates the slot again.
     Upgraded,
 
+    /// It has taken the place of one that is on record as lost.
+    Replaced,
     /// It is ahead of the position at which a relay stopped.
     MovedAfterStop,
     /// It is ahead, although its statistics show no reads, or fewer than before.
@@ -61,7 +65,8 @@ impl SlotReason {
             Self::AheadOfCheckpoint | Self::BehindAndUnread | Self::Upgraded => {
                 Some(SuspicionLevel::Tentative)
             }
-            Self::MovedAfterStop
+            Self::Replaced
+            | Self::MovedAfterStop
             | Self::MovedWithoutReads
             | Self::BeyondRecovery
             | Self::NotMovedBack
@@ -101,6 +106,8 @@ pub(crate) fn judge_slot(
     let may_be_standbys_copy =
         expected.reads.since != now.reads.since && Some(slot.confirmed) <= known.moved_back_from;
     let reason = match find_reason(&expected, slot, now) {
+        SlotReason::Upgraded => SlotReason::Upgraded,
+        _ if known.is_lost => SlotReason::Replaced,
         SlotReason::AheadOfCheckpoint if may_be_standbys_copy => SlotReason::NotMovedBack,
         reason => reason,
     };

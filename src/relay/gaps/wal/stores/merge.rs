@@ -9,7 +9,7 @@ use crate::relay::gaps::wal::Stored;
 /// The number of taken gaps that a store remembers.
 const MAX_TAKEN: usize = 64;
 
-/// Returns the state with the latest position, and with every gap that no store has closed.
+/// Returns the latest state, with every gap that no store has closed.
 pub(super) fn merge(current: &Stored, formers: &[Stored]) -> Stored {
     let all = || std::iter::once(current).chain(formers);
     let mut latest = current;
@@ -55,9 +55,10 @@ pub(super) fn merge(current: &Stored, formers: &[Stored]) -> Stored {
 fn is_later(former: &Stored, current: &Stored) -> bool {
     match (&former.gaps.checkpoint, &current.gaps.checkpoint) {
         // A failover or a restore can take positions back, but not the time.
-        (Some(theirs), Some(own)) => {
-            former.is_ahead_of(current) && theirs.mark.time >= own.mark.time
-        }
+        (Some(theirs), Some(own)) => match theirs.observed_at.zip(own.observed_at) {
+            Some((theirs, own)) if theirs != own => theirs > own,
+            _ => former.is_ahead_of(current) && theirs.mark.time >= own.mark.time,
+        },
         (Some(_), None) => true,
         (None, _) => current.is_blank() && !former.is_blank(),
     }
@@ -82,6 +83,7 @@ fn has_closed(stored: &Stored, gap: &Gap) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::SlotName;
     use crate::relay::gaps::ledger::AuditResult;
 
     fn open(stored: &mut Stored, id: u64, until_xid: u32) {
@@ -114,6 +116,36 @@ mod tests {
         assert_eq!(ids(&comment), [2]);
         comment.gaps.close(2);
         assert!(ids(&moved(&comment, &topic)).is_empty());
+    }
+
+    fn with_checkpoint(position: &str, observed_at: &str) -> Stored {
+        let text = format!(
+            "outboxd slot=claims at={position} xid=1 read=0 system=7 since=0; outboxd gaps of claims: \
+             {{\"checkpoint\":{{\"writer\":1,\"destination\":1,\"mark\":{{}},\"observed_at\":{observed_at}}}}}"
+        );
+        let stored = Stored::parse(Some(&text), &SlotName::new("claims").unwrap());
+        assert!(stored.has_checkpoint() && stored.has_position());
+        stored
+    }
+
+    #[test]
+    fn later_checkpoint_wins_also_if_a_failover_has_taken_its_position_back() {
+        let earlier = with_checkpoint("0/20", "1");
+        for position in ["0/10", "0/20", "0/30"] {
+            let later = with_checkpoint(position, "2");
+
+            assert_eq!(moved(&earlier, &later), later);
+            assert_eq!(moved(&later, &earlier), later);
+        }
+    }
+
+    #[test]
+    fn checkpoint_of_an_earlier_release_is_ordered_by_its_position() {
+        let own = with_checkpoint("0/20", "1");
+        let [behind, ahead] = ["0/10", "0/30"].map(|position| with_checkpoint(position, "null"));
+
+        assert_eq!(moved(&own, &behind), own);
+        assert_eq!(moved(&own, &ahead), ahead);
     }
 
     #[test]

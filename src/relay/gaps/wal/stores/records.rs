@@ -17,6 +17,17 @@ impl WalStore {
         ignore_deferrable_error(update.await.map(drop))
     }
 
+    /// Records that the slot is lost, before another one takes its name. After a crash of the server,
+    /// nothing else would tell that one from a slot which a killed relay has read.
+    pub(crate) async fn record_loss(&self, database: &dyn SlotSession) -> Result<(), SourceError> {
+        let update = self.update(database, |stored| {
+            if let Some(checkpoint) = &mut stored.gaps.checkpoint {
+                checkpoint.is_lost = true;
+            }
+        });
+        ignore_deferrable_error(update.await.map(drop))
+    }
+
     /// Records the position of the copy that is about to replace the slot, so that losing the copy opens
     /// a gap. An earlier record stays, because it may be the only evidence of such a loss.
     pub(crate) async fn record_copy(

@@ -123,6 +123,8 @@ impl Tracker {
             role: Some(self.settings.role),
             final_position: None,
             is_held: self.is_held,
+            is_lost: false,
+            observed_at: self.observed_at,
             operations: Some(self.operations.streamed)
                 .filter(|streamed| !streamed.is_inserts_only()),
         };

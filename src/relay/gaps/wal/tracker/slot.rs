@@ -100,6 +100,7 @@ impl Tracker {
             mark: checkpoint.mark.clone(),
             stored_mark: None,
             moved_back_from: stored.gaps.moved_back_from.map(Lsn::new),
+            is_lost: checkpoint.is_lost,
             may_have_unrecorded_reader: self.may_have_unrecorded_reader(&start),
         };
         let judgement = judge_slot(&known, slot, &start);
@@ -122,8 +123,16 @@ impl Tracker {
             mark: self.mark_before(record.confirmed),
             stored_mark: self.stored_checkpoint().map(|checkpoint| &checkpoint.mark),
             moved_back_from: self.find_move_back(now),
+            is_lost: self.is_on_record_as_lost(record),
             may_have_unrecorded_reader: self.may_have_unrecorded_reader(now),
         })
+    }
+
+    /// Returns whether the store says that the slot was lost at this position. A start that has judged the
+    /// replacement knows another one, even if it has yet to store that.
+    fn is_on_record_as_lost(&self, known: &SlotRecord) -> bool {
+        let position = self.ledger.stored().and_then(|stored| stored.position());
+        position == Some(known.confirmed) && self.stored_checkpoint().is_some_and(|it| it.is_lost)
     }
 
     /// Returns the position up to which a standby may have a slot that the present one has replaced.
