@@ -289,9 +289,16 @@ impl ResumeHistory {
         self.interrupted
             .take_if(|interrupted| interrupted.transaction == current.transaction);
 
+        if current.rows == 0 {
+            return;
+        }
+
         // A transaction that is resent after being evicted must not evict newer ones.
-        if current.rows > 0 && self.is_newest(&current.transaction) {
+        if self.is_newest(&current.transaction) {
             self.remember(current.transaction);
+        } else if !self.is_completed(&current.transaction) {
+            // It may also be new, on a restored server whose WAL had passed the former one's.
+            self.unbroken = None;
         }
     }
 

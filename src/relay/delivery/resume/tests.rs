@@ -61,6 +61,18 @@ fn resent_transaction_is_skipped_but_next_is_not() {
 }
 
 #[test]
+fn history_is_incomplete_once_a_restored_server_has_sent_an_earlier_transaction() {
+    let mut resume = ResumeHistory::new(100);
+    resume.restart_at(Lsn::ZERO);
+    read(&mut resume, 2, 1, 99);
+    read(&mut resume, 2, 1, 99);
+    assert!(resume.is_complete_from(Lsn::ZERO));
+
+    read(&mut resume, 1, 1, 99);
+    assert!(!resume.is_complete_from(Lsn::ZERO));
+}
+
+#[test]
 fn history_is_limited_to_its_capacity() {
     let mut resume = ResumeHistory::new(2);
     for number in 1..=3 {
