@@ -94,6 +94,12 @@ impl Isolation {
         self.blockage.iter().any(|blockage| blockage.row == row)
     }
 
+    /// Returns whether the rejected row is beyond this end of the log, and so is gone.
+    pub(super) fn is_blocked_beyond(&self, end: Checkpoint) -> bool {
+        let mut blockage = self.blockage.iter();
+        blockage.any(|blockage| blockage.row.transaction.commit >= end)
+    }
+
     pub(super) fn end_blockage(&mut self) {
         self.blockage = None;
     }

@@ -21,8 +21,12 @@ impl Delivery {
         self.status.set_initial_wal_end(system.wal_end);
         self.window.forget_positions();
 
+        // The broker can reject a lost transaction's record after the connection that has noticed the loss.
+        let is_blocker_gone = self
+            .isolation
+            .is_blocked_beyond(Checkpoint::Wal(system.wal_end));
         let continuity = self.resume.on_connected(system);
-        if continuity != StreamContinuity::Continues {
+        if continuity != StreamContinuity::Continues || is_blocker_gone {
             self.isolation = Isolation::default();
             self.high_water = HighWaterMark::default();
         }

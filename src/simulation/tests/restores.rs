@@ -1,8 +1,9 @@
 //! A database that returns to a copy of its files, while Kafka keeps the connector's state.
 
-use super::script::{deleted, seconds, with_keys};
+use super::script::{deleted, oversized, seconds, with_keys};
 use super::stores::WITH_TOPIC;
 use super::{check, event};
+use crate::model::Cause;
 use crate::simulation::fault::Fault;
 use crate::simulation::options::{Options, Sink};
 
@@ -27,6 +28,19 @@ fn events_that_are_written_after_a_restore_are_delivered() {
             });
         }
     }
+}
+
+#[test]
+fn rejected_event_that_a_restore_has_lost_is_no_longer_reported() {
+    check(WITH_TOPIC, &[Fault::Restore], async |run| {
+        run.start(0);
+        run.deliver(&[event("a")]).await;
+        run.commit(&[oversized("b")]).await;
+        run.wait_for_cause(Cause::EventRejected).await;
+
+        run.database.inject(Fault::Restore);
+        run.finish().await;
+    });
 }
 
 /// Nothing shows this restore to the process, because the new WAL has passed its position.
