@@ -51,6 +51,9 @@ async fn assert_sends_only_missing(database: &TestDatabase, setup: &Setup, missi
         exit_code_after_gap(),
         &[&count_line, &expected[0], "acknowledged"],
     );
+    let gaps = setup.run_subcommand(&["gaps", "list"], &[]);
+    gaps.assert_exit(exit_code_after_gap(), &[]);
+
     let listed = std::fs::read_to_string(&ids_file).unwrap();
     std::fs::remove_file(&ids_file).unwrap();
     assert_eq!(
