@@ -91,6 +91,8 @@ pub(super) struct Broker {
     pub(super) offsets_down_until: Option<Instant>,
     /// Whether the offsets topic is reported as missing, until a client tries to create it.
     pub(super) hides_offsets: bool,
+    /// Whether the offsets topic can only be read, as with too few in-sync replicas.
+    pub(super) rejects_offsets: bool,
     pub(super) throttled_until: Option<Instant>,
     /// The quota for Kafka's records in bytes per second, and the time until which it is used up.
     pub(super) quota: Option<(u32, Instant)>,

@@ -273,9 +273,7 @@ impl<'c> FirstStart<'c> {
         unsent_rows: Option<&str>,
     ) -> Result<(), SourceError> {
         let source = &self.config.source;
-        if self.gaps.slot_position().is_some() && !source.drop_on_stop {
-            self.gaps.store().record_loss(session).await?;
-        }
+        self.record_lost_slot(session, held).await?;
 
         let position = match held {
             Some(held) => {
@@ -294,6 +292,25 @@ impl<'c> FirstStart<'c> {
         self.gaps.store().mark_slot(session).await?;
         log_slot_created(source, position, unsent_rows, held.is_some());
         Ok(())
+    }
+
+    /// Records the loss of an earlier slot, if there was one and its gap does not end at the held position
+    /// already. A position is held for as long as the store cannot take that.
+    async fn record_lost_slot(
+        &mut self,
+        session: &dyn SlotSession,
+        held: Option<Lsn>,
+    ) -> Result<(), SourceError> {
+        let known = self.gaps.slot_position();
+        if known.is_none() || known == held || self.config.source.drop_on_stop {
+            return Ok(());
+        }
+
+        let outcome = self.gaps.store().record_loss(session).await;
+        if outcome.is_err() {
+            self.holding_slot.hold_provisionally(session).await?;
+        }
+        outcome
     }
 
     /// Returns the position at which the stream will begin, and a reader that sees at least the rows

@@ -74,6 +74,10 @@ impl OffsetTopic for Offsets {
     }
 
     async fn write(&self, value: Vec<u8>) -> Result<(), TransactionSetupError> {
+        if self.broker.broker().rejects_offsets {
+            return Err(timeout());
+        }
+
         let key = self.key.clone();
         self.request(move |records| records.set(&key, &value)).await
     }

@@ -179,6 +179,16 @@ impl Database for TableDatabase {
             .set(&id, row_fault, Instant::now() + duration);
     }
 
+    /// The position in Kafka does not list the unmarked rows of a table that was left out.
+    fn on_listed(&self, table: usize) {
+        for event in self.pending() {
+            let mut oracle = self.world.oracle();
+            if oracle.row(event).table == table {
+                oracle.on_sent_at_least_once(event);
+            }
+        }
+    }
+
     fn inject(&self, fault: Fault) {
         if matches!(fault, Fault::RefusedWrite | Fault::FailingExpression) {
             return self.inject_row_fault(fault);

@@ -122,6 +122,45 @@ fn unavailable_topic_neither_hides_a_loss_nor_lets_it_grow() {
 }
 
 #[test]
+fn topic_that_takes_no_writes_does_not_let_a_loss_grow() {
+    check(WITH_TOPIC, &[], async |run| {
+        lose_event(&run, Fault::LostSlot).await;
+
+        run.broker.lock().rejects_offsets = true;
+        run.start(0);
+        seconds(5).await;
+        run.commit(&[deleted("c")]).await;
+        seconds(60).await;
+
+        run.broker.lock().rejects_offsets = false;
+        run.finish().await;
+        assert_eq!(run.stored("claims"), [0, 2]);
+        assert_eq!(run.database.definite_gaps(), 1);
+    });
+}
+
+#[test]
+fn new_owner_finishes_the_snapshot_that_replaces_a_lost_slot() {
+    let options = Options {
+        has_snapshot: true,
+        ..WITH_TOPIC
+    };
+    check(options, &[Fault::Crash], async |run| {
+        lose_event(&run, Fault::LostSlot).await;
+        run.database.inject(Fault::NewOwner);
+
+        run.remove_topic("claims");
+        run.start(0);
+        seconds(5).await;
+        run.crash().await;
+
+        run.create_topic("claims");
+        run.finish().await;
+        assert_eq!(run.database.definite_gaps(), 1);
+    });
+}
+
+#[test]
 fn new_owner_notices_a_loss_that_only_the_unavailable_topic_shows() {
     check(WITH_TOPIC, &[], async |run| {
         lose_event(&run, Fault::LostPosition).await;

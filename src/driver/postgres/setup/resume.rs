@@ -32,8 +32,10 @@ pub(super) async fn resume(
 
     let moves = survey.situation.resumption();
     let moves = moves.map_err(|refusal| describe_refusal(refusal, survey))?;
-    // The loss grows until the slot exists, so a failure of the store must not delay that.
+    // The loss grows until the slot exists, so a failure of the store must not prevent that.
+    // A dump's state must not reach the store, from which `adopt_copy` could not remove it.
     if moves.contains(&Move::ResumeAtEnd)
+        && !is_copy
         && survey.stored.has_checkpoint()
         && let Err(error) = survey.store.record_loss(database).await
     {

@@ -269,7 +269,7 @@ impl Gaps {
                 && !stored.record.iter().any(|other| outdates(&record, other));
             // A final position is wrong once another process has started from it.
             if !record.is_last || !has_successor {
-                stored.gaps.checkpoint = Some(checkpoint.clone());
+                stored.gaps.replace_checkpoint(checkpoint.clone());
                 stored.record = Some(record.clone());
                 let start = stored.gaps.moved_back_from.max(moved_back_from);
                 stored.gaps.moved_back_from = start.filter(|lsn| record.confirmed.offset() < *lsn);

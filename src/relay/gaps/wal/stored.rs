@@ -130,7 +130,7 @@ pub(super) struct PublicationCheckpoint {
     /// Whether the slot was lost after this checkpoint, so that any slot of its name is a replacement.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_lost: bool,
-    /// The server's time at the writer's last observation. Releases up to 0.1.5 store none.
+    /// The server's time at the writer's last observation, which orders the stores. Releases up to 0.1.5 store none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) observed_at: Option<i64>,
     /// The updates and deletes that have been streamed, if any.
@@ -139,6 +139,14 @@ pub(super) struct PublicationCheckpoint {
 }
 
 impl CommentGaps {
+    /// Replaces the checkpoint. The new one counts as later even if the server's clock has gone back.
+    pub(super) fn replace_checkpoint(&mut self, mut checkpoint: PublicationCheckpoint) {
+        let previous = self.checkpoint.as_ref().and_then(|old| old.observed_at);
+        let earliest = previous.map(|time| time.saturating_add(1));
+        checkpoint.observed_at = checkpoint.observed_at.max(earliest);
+        self.checkpoint = Some(checkpoint);
+    }
+
     /// Returns the outboxes that have been streamed, if a checkpoint lists them.
     pub(crate) fn known_tables(&self) -> Option<&KnownTables> {
         self.checkpoint.as_ref()?.tables.as_ref()

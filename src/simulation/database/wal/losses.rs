@@ -86,7 +86,7 @@ impl State {
 
         if self.stored_gaps()["checkpoint"].is_object() {
             for (table, was_listed) in self.was_listed.iter_mut().enumerate() {
-                *was_listed |= self.world.oracle().is_listed(table);
+                *was_listed |= self.catalog.exists[table] && self.world.oracle().is_listed(table);
             }
         }
         self.excuse_events_in_gaps();
@@ -101,7 +101,8 @@ impl State {
         for gap in self.stored_gaps()["open"].as_array().into_iter().flatten() {
             let is_covered = |(xid, row): &mut (u32, Row)| {
                 let is_sendable = !row.is_deleted && !self.world.oracle().is_poison(row.number);
-                covers(gap, *xid, row, &self.advanced_over) && !(is_sendable && promises_rows(gap))
+                covers(gap, *xid, row, &self.advanced_over, self.has_hidden_restore)
+                    && !(is_sendable && promises_rows(gap))
             };
             let mut covered = Vec::from_iter(self.bypassed.extract_if(.., is_covered));
             let events = Vec::from_iter(covered.iter().map(|(_, row)| row.number));
@@ -138,16 +139,22 @@ impl State {
         excused
             .filter(|(xid, row)| {
                 exists(row)
-                    && !gaps
-                        .iter()
-                        .any(|gap| covers(gap, *xid, row, &self.advanced_over))
+                    && !gaps.iter().any(|gap| {
+                        covers(gap, *xid, row, &self.advanced_over, self.has_hidden_restore)
+                    })
             })
             .map(|(_, row)| row.number)
             .collect()
     }
 }
 
-fn covers(gap: &Value, xid: u32, row: &Row, advanced_over: &[EventNumber]) -> bool {
+fn covers(
+    gap: &Value,
+    xid: u32,
+    row: &Row,
+    advanced_over: &[EventNumber],
+    has_hidden_restore: bool,
+) -> bool {
     // A routine period may raise no alert. Only an advanced slot cannot be told from a kill.
     if gap["is_routine"] == true && !advanced_over.contains(&row.number) {
         return false;
@@ -163,7 +170,10 @@ fn covers(gap: &Value, xid: u32, row: &Row, advanced_over: &[EventNumber]) -> bo
     let has_all_tables = tables.is_empty() && gap["backfill"].is_null();
     let has_table = has_all_tables || tables.iter().any(|table| *table == name);
 
-    let since = gap["since"]["xid"].as_u64().unwrap_or(0);
+    // The manual asks for an audit of all rows after a restore, whose transaction IDs may be reused.
+    let is_start_doubtful = has_hidden_restore && gap["is_tentative"] == false;
+    let since = gap["since"]["xid"].as_u64().filter(|_| !is_start_doubtful);
+    let since = since.unwrap_or(0);
     let until = if gap["ongoing"].is_string() {
         u64::MAX
     } else {

@@ -16,9 +16,6 @@ impl State {
     /// Promotes a standby with its own copy of the slot. It can lack the last transactions.
     pub(super) fn fail_over(&mut self) {
         self.lose_transactions(fastrand::usize(..4), "the standby lacks");
-        if self.decoded > self.wal_end {
-            self.world.oracle().on_wal_lost();
-        }
         self.timelines.push(TimelineSwitch {
             timeline: self.identity().timeline,
             end: Lsn::new(self.wal_end),
@@ -31,6 +28,7 @@ impl State {
     /// Returns to a copy of the server's files, as from the snapshot of a disk. The timeline stays, and
     /// the copy of a stopped server even keeps its statistics.
     pub(super) fn restore(&mut self) {
+        let confirmed = self.confirmed;
         self.lose_transactions(fastrand::usize(1..8), "the copy lacks");
         let statistics = (fastrand::u64(..=self.reads), self.resets);
         self.recover();
@@ -39,6 +37,7 @@ impl State {
             self.recovery_end = None;
         }
 
+        self.confirmed_before_restore = self.confirmed_before_restore.max(Some(confirmed));
         self.world.oracle().on_wal_lost();
         self.record_new_server(Fault::Restore);
     }
@@ -63,10 +62,16 @@ impl State {
         let unwritten = lost.filter(|lost| lost.rows[0].0 >= end);
         self.next_xid = unwritten.map(|lost| lost.xid).fold(self.next_xid, u32::min);
 
+        if self.decoded > end {
+            self.decoded = end;
+            self.world.oracle().on_wal_lost();
+        }
+
         self.wal_end = end;
         self.earlier_positions.retain(|position| *position <= end);
         self.confirmed = self.confirmed.min(end);
         self.loss.since = self.loss.since.map(|since| since.min(end));
+        self.lost_position = self.lost_position.map(|lost| lost.min(end));
         self.fail_over_former_slots();
         self.lose_holding_slot();
     }
@@ -88,6 +93,7 @@ impl State {
     fn recover(&mut self) {
         let saved = fastrand::usize(..=self.earlier_positions.len());
         self.confirmed = (self.earlier_positions.drain(saved..).next()).unwrap_or(self.confirmed);
+        self.has_hidden_restore = self.confirmed_before_restore.is_some();
         self.open.clear();
         self.holder = None;
         (self.reads, self.resets) = (0, self.resets + 1);

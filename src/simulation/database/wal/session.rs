@@ -369,6 +369,10 @@ impl SlotSession for CatalogSession {
                 return Ok(false);
             }
             if !state.catalog.is_owned {
+                // Delivery goes on, and the gap is stored once there is another store.
+                for (_, row) in &state.bypassed {
+                    state.world.oracle().allow_passing(row.number);
+                }
                 return Err(not_owner());
             }
 

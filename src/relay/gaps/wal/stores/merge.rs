@@ -140,6 +140,17 @@ mod tests {
     }
 
     #[test]
+    fn former_store_stays_outdated_if_the_clock_goes_back() {
+        let former = with_checkpoint("0/20", "9");
+        let mut current = moved(&Stored::default(), &former);
+
+        let next = with_checkpoint("0/20", "1").gaps.checkpoint.unwrap();
+        current.gaps.replace_checkpoint(next);
+
+        assert_eq!(moved(&current, &former), current);
+    }
+
+    #[test]
     fn checkpoint_of_an_earlier_release_is_ordered_by_its_position() {
         let own = with_checkpoint("0/20", "1");
         let [behind, ahead] = ["0/10", "0/30"].map(|position| with_checkpoint(position, "null"));
