@@ -261,7 +261,8 @@ impl<'c> FirstStart<'c> {
                 .await?;
         }
 
-        self.gaps.store().record_owner(session, true).await?;
+        let outcome = self.gaps.store().record_owner(session, true).await;
+        self.limit_loss(session, outcome).await?;
         Ok(held)
     }
 
@@ -273,7 +274,12 @@ impl<'c> FirstStart<'c> {
         unsent_rows: Option<&str>,
     ) -> Result<(), SourceError> {
         let source = &self.config.source;
-        self.record_lost_slot(session, held).await?;
+        // A known position that is the held one has its gap already.
+        let known = self.gaps.slot_position();
+        if known.is_some() && known != held && !source.drop_on_stop {
+            let outcome = self.gaps.store().record_loss(session).await;
+            self.limit_loss(session, outcome).await?;
+        }
 
         let position = match held {
             Some(held) => {
@@ -294,21 +300,18 @@ impl<'c> FirstStart<'c> {
         Ok(())
     }
 
-    /// Records the loss of an earlier slot, if there was one and its gap does not end at the held position
-    /// already. A position is held for as long as the store cannot take that.
-    async fn record_lost_slot(
+    /// Returns the outcome of a write to the store. If that has failed after an earlier slot was lost, first
+    /// holds a position, so that the loss does not grow meanwhile.
+    async fn limit_loss(
         &mut self,
         session: &dyn SlotSession,
-        held: Option<Lsn>,
+        outcome: Result<(), SourceError>,
     ) -> Result<(), SourceError> {
-        let known = self.gaps.slot_position();
-        if known.is_none() || known == held || self.config.source.drop_on_stop {
-            return Ok(());
-        }
-
-        let outcome = self.gaps.store().record_loss(session).await;
-        if outcome.is_err() {
-            self.holding_slot.hold_provisionally(session).await?;
+        if outcome.is_err()
+            && self.gaps.slot_position().is_some()
+            && let Err(error) = self.holding_slot.hold_provisionally(session).await
+        {
+            tracing::warn!("Could not hold a position, so the loss is growing: {error}.");
         }
         outcome
     }

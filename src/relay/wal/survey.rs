@@ -74,7 +74,13 @@ impl Survey {
         let config = store.config();
         let (source, stream) = (&config.source, &facts.stream);
         let slot = stream.slot.as_ref();
-        let stored = state.about(stream);
+        let mut stored = state.about(stream);
+        // A start that has begun to replace a lost slot goes on, even if the marker has since moved from
+        // the topic into the database. `setup --resume` would refuse to take its place.
+        let is_replacing =
+            slot.is_none() && related.holding_slot.is_some() && stored.has_unfinished_start();
+        stored.is_marked &= !is_replacing || source.snapshot == SnapshotMode::WhenNeeded;
+
         let awaited = AwaitedTable::find(&facts, &related, config);
         let checklist = Checklist::isolated(&facts, &stored, &related, config);
 
@@ -104,7 +110,7 @@ impl Survey {
                 is_marked: stored.is_marked,
                 has_position: stored.has_position(),
                 has_unfinished_start: stored.has_unfinished_start(),
-                is_holding_provisional: store.has_named_topic() && stored.is_blank(),
+                is_holding_provisional: store.has_named_topic() && !stored.has_unfinished_start(),
                 is_from_dump: findings::is_copied_database(stream, &stored),
             },
             history: History {

@@ -183,7 +183,7 @@ impl Database for TableDatabase {
     fn on_listed(&self, table: usize) {
         for event in self.pending() {
             let mut oracle = self.world.oracle();
-            if oracle.row(event).table == table {
+            if oracle.row(event).table == table && !oracle.is_owed(event) {
                 oracle.on_sent_at_least_once(event);
             }
         }

@@ -3,9 +3,8 @@
 use super::script::{deleted, oversized, seconds, with_keys};
 use super::stores::WITH_TOPIC;
 use super::{check, event};
-use crate::model::Cause;
 use crate::simulation::fault::Fault;
-use crate::simulation::options::{Options, Sink};
+use crate::simulation::options::{Options, Sink, Source};
 
 /// The new WAL either ends before the stored position, or has passed it.
 #[test]
@@ -32,13 +31,26 @@ fn events_that_are_written_after_a_restore_are_delivered() {
 
 #[test]
 fn rejected_event_that_a_restore_has_lost_is_no_longer_reported() {
-    check(WITH_TOPIC, &[Fault::Restore], async |run| {
+    let options = Options {
+        reveals_size_limit: false,
+        ..Options::new(Source::Wal, Sink::Kafka)
+    };
+    check(options, &[Fault::Restore], async |run| {
         run.start(0);
         run.deliver(&[event("a")]).await;
-        run.commit(&[oversized("b")]).await;
-        run.wait_for_cause(Cause::EventRejected).await;
+        run.set_broker_down(true);
+        run.commit_each(&[event("b"), oversized("c")]).await;
+        run.wait_for_in_flight(2).await;
 
-        run.database.inject(Fault::Restore);
+        // The broker rejects it only after the relay has noticed the restore.
+        let reconnects = run.reconnects();
+        (0..2).for_each(|_| run.database.inject(Fault::Restore));
+        run.wait_until("it has reconnected", || run.reconnects() > reconnects)
+            .await;
+        seconds(1).await;
+        run.set_broker_down(false);
+        seconds(5).await;
+
         run.finish().await;
     });
 }

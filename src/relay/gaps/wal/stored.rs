@@ -57,7 +57,7 @@ pub(crate) struct CommentGaps {
     /// Whether the slot's events have been delivered exactly once, with a position in Kafka.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) exactly_once: bool,
-    /// Set from the creation of a holding slot until the first checkpoint.
+    /// Set from the creation of a holding slot until just after the first checkpoint.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::relay) first_start: Option<FirstStartNote>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -130,7 +130,8 @@ pub(super) struct PublicationCheckpoint {
     /// Whether the slot was lost after this checkpoint, so that any slot of its name is a replacement.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_lost: bool,
-    /// The server's time at the writer's last observation, which orders the stores. Releases up to 0.1.5 store none.
+    /// The server's time at the writer's last observation, or just after the previous checkpoint's if that
+    /// is later. It orders the stores. Releases up to 0.1.5 store none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) observed_at: Option<i64>,
     /// The updates and deletes that have been streamed, if any.

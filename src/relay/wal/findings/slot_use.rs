@@ -34,8 +34,6 @@ pub enum SlotUse {
 impl SlotUse {
     /// Returns whether the slot should exist, so that its absence is a loss instead of a first start.
     pub(crate) fn expects_slot(self, stored: &Stored, source: &SourceOptions) -> bool {
-        // A start that has begun to replace a lost slot goes on, as `setup --resume` leaves it to.
-        let is_on_record = stored.is_marked && !stored.has_unfinished_start();
-        self == Self::InThisProcess || is_on_record && !source.drop_on_stop
+        self == Self::InThisProcess || stored.is_marked && !source.drop_on_stop
     }
 }

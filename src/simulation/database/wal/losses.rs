@@ -101,7 +101,7 @@ impl State {
         for gap in self.stored_gaps()["open"].as_array().into_iter().flatten() {
             let is_covered = |(xid, row): &mut (u32, Row)| {
                 let is_sendable = !row.is_deleted && !self.world.oracle().is_poison(row.number);
-                covers(gap, *xid, row, &self.advanced_over, self.has_hidden_restore)
+                covers(gap, *xid, row, &self.advanced_over, self.hidden_restore)
                     && !(is_sendable && promises_rows(gap))
             };
             let mut covered = Vec::from_iter(self.bypassed.extract_if(.., is_covered));
@@ -139,9 +139,9 @@ impl State {
         excused
             .filter(|(xid, row)| {
                 exists(row)
-                    && !gaps.iter().any(|gap| {
-                        covers(gap, *xid, row, &self.advanced_over, self.has_hidden_restore)
-                    })
+                    && !gaps
+                        .iter()
+                        .any(|gap| covers(gap, *xid, row, &self.advanced_over, self.hidden_restore))
             })
             .map(|(_, row)| row.number)
             .collect()
@@ -153,7 +153,7 @@ fn covers(
     xid: u32,
     row: &Row,
     advanced_over: &[EventNumber],
-    has_hidden_restore: bool,
+    hidden_restore: Option<i64>,
 ) -> bool {
     // A routine period may raise no alert. Only an advanced slot cannot be told from a kill.
     if gap["is_routine"] == true && !advanced_over.contains(&row.number) {
@@ -171,7 +171,8 @@ fn covers(
     let has_table = has_all_tables || tables.iter().any(|table| *table == name);
 
     // The manual asks for an audit of all rows after a restore, whose transaction IDs may be reused.
-    let is_start_doubtful = has_hidden_restore && gap["is_tentative"] == false;
+    let precedes = |restore| gap["since"]["time"].as_i64() <= Some(restore);
+    let is_start_doubtful = hidden_restore.is_some_and(precedes) && gap["is_tentative"] == false;
     let since = gap["since"]["xid"].as_u64().filter(|_| !is_start_doubtful);
     let since = since.unwrap_or(0);
     let until = if gap["ongoing"].is_string() {

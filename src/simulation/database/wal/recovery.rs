@@ -28,7 +28,7 @@ impl State {
     /// Returns to a copy of the server's files, as from the snapshot of a disk. The timeline stays, and
     /// the copy of a stopped server even keeps its statistics.
     pub(super) fn restore(&mut self) {
-        let confirmed = self.confirmed;
+        let end = self.wal_end;
         self.lose_transactions(fastrand::usize(1..8), "the copy lacks");
         let statistics = (fastrand::u64(..=self.reads), self.resets);
         self.recover();
@@ -37,7 +37,8 @@ impl State {
             self.recovery_end = None;
         }
 
-        self.confirmed_before_restore = self.confirmed_before_restore.max(Some(confirmed));
+        self.restored_at = Some(self.started_at);
+        self.end_before_restore = self.end_before_restore.max(Some(end));
         self.world.oracle().on_wal_lost();
         self.record_new_server(Fault::Restore);
     }
@@ -93,7 +94,7 @@ impl State {
     fn recover(&mut self) {
         let saved = fastrand::usize(..=self.earlier_positions.len());
         self.confirmed = (self.earlier_positions.drain(saved..).next()).unwrap_or(self.confirmed);
-        self.has_hidden_restore = self.confirmed_before_restore.is_some();
+        self.hidden_restore = self.restored_at;
         self.open.clear();
         self.holder = None;
         (self.reads, self.resets) = (0, self.resets + 1);

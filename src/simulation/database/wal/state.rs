@@ -53,10 +53,11 @@ pub(super) struct State {
     pub(super) timelines: Vec<TimelineSwitch>,
     pub(super) recovery_end: Option<u64>,
     pub(super) started_at: i64,
-    /// The furthest position that the slot had before any restore of the server's files.
-    pub(super) confirmed_before_restore: Option<u64>,
-    /// Whether a later recovery has replaced the traces of such a restore.
-    pub(super) has_hidden_restore: bool,
+    /// The furthest end that the WAL had before any restore of the server's files.
+    pub(super) end_before_restore: Option<u64>,
+    /// The time of the last such restore, and of the last one whose traces a later recovery has replaced.
+    pub(super) restored_at: Option<i64>,
+    pub(super) hidden_restore: Option<i64>,
     /// The slot that the connector's file names, which may not exist yet.
     pub(super) slot_name: String,
     pub(super) has_slot: bool,
@@ -109,8 +110,9 @@ impl State {
             timelines: Vec::new(),
             recovery_end: None,
             started_at: 0,
-            confirmed_before_restore: None,
-            has_hidden_restore: false,
+            end_before_restore: None,
+            restored_at: None,
+            hidden_restore: None,
             slot_name: "claims".to_owned(),
             has_slot: options.has_slot,
             held: None,
@@ -331,8 +333,8 @@ impl State {
         let skipped = &pending[..fastrand::usize(1..=pending.len())];
         // No relay confirms this position. After a failover, one that did would look unmoved.
         let position = skipped[skipped.len() - 1].commit + 1;
-        // That looks like a slot which has fallen back (docs/concepts/gaps.md, "Losses that look routine").
-        if Some(position) <= self.confirmed_before_restore {
+        // That looks like a slot which has fallen back (docs/concepts/gaps.md, "Limits on PostgreSQL").
+        if Some(position) <= self.end_before_restore {
             return;
         }
 
