@@ -15,7 +15,12 @@ impl State {
 
     /// Promotes a standby with its own copy of the slot. It can lack the last transactions.
     pub(super) fn fail_over(&mut self) {
+        let decoded = self.decoded;
         self.lose_transactions(fastrand::usize(..4), "the standby lacks");
+        if decoded > self.wal_end {
+            self.world.oracle().on_wal_lost();
+        }
+
         self.timelines.push(TimelineSwitch {
             timeline: self.identity().timeline,
             end: Lsn::new(self.wal_end),
@@ -63,12 +68,8 @@ impl State {
         let unwritten = lost.filter(|lost| lost.rows[0].0 >= end);
         self.next_xid = unwritten.map(|lost| lost.xid).fold(self.next_xid, u32::min);
 
-        if self.decoded > end {
-            self.decoded = end;
-            self.world.oracle().on_wal_lost();
-        }
-
         self.wal_end = end;
+        self.decoded = self.decoded.min(end);
         self.earlier_positions.retain(|position| *position <= end);
         self.confirmed = self.confirmed.min(end);
         self.loss.since = self.loss.since.map(|since| since.min(end));
