@@ -109,10 +109,9 @@ impl State {
         if self.catalog.is_owned && self.text_in(Store::Topic).contains("unlisted_since") {
             let xid = self.assign_xid();
             self.append_replicated();
-            self.catalog
-                .publication
-                .iter_mut()
-                .for_each(|it| it.xid = xid);
+            if let Some(publication) = &mut self.catalog.publication {
+                publication.xid = xid;
+            }
         }
 
         let actor = format_args!("publication owned={}", self.catalog.is_owned);

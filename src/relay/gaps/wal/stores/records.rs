@@ -21,7 +21,9 @@ impl WalStore {
     /// nothing else would tell that one from a slot which a killed relay has read.
     pub(crate) async fn record_loss(&self, database: &dyn SlotSession) -> Result<(), SourceError> {
         let update = self.update(database, |stored| {
-            if let Some(mut checkpoint) = stored.gaps.checkpoint.clone().filter(|it| !it.is_lost) {
+            if let Some(mut checkpoint) = stored.gaps.checkpoint.clone()
+                && !checkpoint.is_lost
+            {
                 checkpoint.is_lost = true;
                 stored.gaps.replace_checkpoint(checkpoint);
             }

@@ -132,7 +132,8 @@ impl Tracker {
     /// replacement knows another one, even if it has yet to store that.
     fn is_on_record_as_lost(&self, known: &SlotRecord) -> bool {
         let position = self.ledger.stored().and_then(|stored| stored.position());
-        position == Some(known.confirmed) && self.stored_checkpoint().is_some_and(|it| it.is_lost)
+        let checkpoint = self.stored_checkpoint();
+        position == Some(known.confirmed) && checkpoint.is_some_and(|checkpoint| checkpoint.is_lost)
     }
 
     /// Returns the position up to which a standby may have a slot that the present one has replaced.

@@ -39,7 +39,8 @@ impl StateTopic<'_> {
 
             let gaps = Stored::parse(Some(&text), &slot).gaps;
             let checkpoint = gaps.checkpoint.as_ref();
-            let time = checkpoint.and_then(|it| it.observed_at.or(it.mark.time));
+            let time =
+                checkpoint.and_then(|checkpoint| checkpoint.observed_at.or(checkpoint.mark.time));
             let is_own_slot = slot == self.config.source.slot;
             match self.subject_of(&partition, &entry) {
                 Subject::ThisDatabase if is_own_slot => own = own.max(Some((time, text))),
