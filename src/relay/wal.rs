@@ -92,7 +92,7 @@ pub(crate) use peek::follow::follow;
 pub(super) use peek::peek_copy;
 pub(crate) use peek::{peek, peek_pending};
 pub(crate) use plan::{Conversion, Move, Outcome, Refusal, ResumeRefusal, Trial};
-pub(crate) use recovery_slot::apply_move;
+pub(crate) use recovery_slot::{apply_move, record_resumption};
 pub(crate) use situation::Slot;
 pub(crate) use skip::skip;
 pub(crate) use skip_state::SkipChoice;

@@ -277,8 +277,9 @@ impl<'c> FirstStart<'c> {
         // A known position that is the held one has its gap already.
         let known = self.gaps.slot_position();
         if known.is_some() && known != held && !source.drop_on_stop {
-            let outcome = self.gaps.store().record_loss(session).await;
-            self.limit_loss(session, outcome).await?;
+            let outcome = self.gaps.store().record_loss(session, held).await;
+            self.limit_loss(session, ignore_deferrable_error(outcome))
+                .await?;
         }
 
         let position = match held {

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use super::failover::apply_failover;
 use super::plan::{Move, Role, Write};
 use super::situation::{History, Slots};
+use super::survey::Survey;
 use crate::model::finding::Finding;
 use crate::model::{Cause, ErrorClass, Problem, advice};
 use crate::ops::ConnectorStatus;
@@ -63,6 +64,39 @@ pub(super) async fn read_history(
         history.has_read_statistics = now.reads.transactions > 0;
     }
     Ok(history)
+}
+
+/// Records the loss before `setup --resume` makes these moves. Returns a warning if that is not possible.
+/// Delivery waits and the loss may grow until the slot exists, so the store must not hold that up.
+pub(crate) async fn record_resumption(
+    database: &dyn SlotSession,
+    survey: &Survey,
+    moves: &[Move],
+) -> Option<Finding> {
+    let held = match moves.first()? {
+        Move::ResumeFromRecovery => survey.related.recovery_slot.as_ref()?.confirmed_flush_lsn,
+        Move::ResumeAtEnd => None,
+        _ => return None,
+    };
+
+    let reason = match survey.state.failure() {
+        Some(reason) => reason.to_owned(),
+        None if !survey.state.is_writable() || !survey.stored.has_checkpoint() => return None,
+        None => survey
+            .store
+            .record_loss(database, held)
+            .await
+            .err()?
+            .to_string(),
+    };
+    let message = format!(
+        "The loss of replication slot {} could not be recorded in {}: {reason}. If PostgreSQL crashes or fails \
+         over before outboxd has started, the gap may raise no alert.",
+        survey.config().source.slot,
+        survey.state.place
+    );
+    let fix = "start outboxd, and check that `outboxd gaps list FILE` shows the gap; if not, run `outboxd audit FILE --all`";
+    Some(Finding::warning(message, advice(fix)))
 }
 
 /// Performs the writes of a move. Apart from a lost copy, the session must have claimed the slot.

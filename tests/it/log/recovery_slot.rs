@@ -469,6 +469,61 @@ async fn position_is_held_while_the_store_is_unavailable() {
         .assert_exit(1, &["was lost between"]);
 }
 
+/// After the crash, the new slot looks like one that the killed process has read. The recovery slot is
+/// that of a process which could not store its gap.
+#[tokio::test(flavor = "multi_thread")]
+async fn resumed_slot_gets_its_gap_after_a_kill_and_a_crash_of_the_server() {
+    let postgres = DedicatedPostgres::start();
+    for is_held in [false, true] {
+        let mut database =
+            TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
+        let setup = Setup::new(&database);
+        setup.start().await.kill();
+        drop_slot(&database, &database.name).await;
+        database
+            .execute(&insert_and_delete_sql("outbox", "lost"))
+            .await;
+        if is_held {
+            let slot = recovery_slot_of(&database).await;
+            let sql = format!("SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput')");
+            database.execute(&sql).await;
+        }
+
+        resume(&setup).assert_exit(0, &[]);
+        database
+            .execute(&insert_and_delete_sql("outbox", "next"))
+            .await;
+        postgres.stop("immediate");
+        postgres.restart(&[]);
+        database.reconnect().await;
+
+        let outboxd = setup.start().await;
+        assert_eq!(open_gaps(&outboxd).await.len(), 1, "held: {is_held}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn command_resumes_with_a_warning_if_it_cannot_record_the_loss() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let setup = lose_slot(&database).await;
+    database
+        .execute(&insert_and_delete_sql("outbox", "lost"))
+        .await;
+    let ban_ddl = "CREATE FUNCTION ban() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''no DDL''; END';
+                   CREATE EVENT TRIGGER ban ON ddl_command_start EXECUTE FUNCTION ban()";
+    database.execute(ban_ddl).await;
+
+    let output = resume(&setup);
+    output.assert_exit(0, &["done: replication slot"]);
+    assert!(output.stderr.contains("could not be recorded"), "{output}");
+
+    database.execute("DROP EVENT TRIGGER ban").await;
+    let _outboxd = setup.start().await;
+    setup
+        .run_subcommand(&["gaps", "list"], &[])
+        .assert_exit(1, &["was moved or recreated"]);
+}
+
 /// A start that cannot read its store leaves such a holding slot.
 #[tokio::test(flavor = "multi_thread")]
 async fn position_of_a_supposed_first_start_is_taken_over() {

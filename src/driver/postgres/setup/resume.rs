@@ -3,7 +3,7 @@
 use crate::driver::setup::admit;
 use crate::driver::{CommandError, Output};
 use crate::relay::wal::findings::check_recovery_slot_left;
-use crate::relay::wal::{Move, ResumeRefusal, Survey, apply_move};
+use crate::relay::wal::{Move, ResumeRefusal, Survey, apply_move, record_resumption};
 use crate::source::postgres::{Database, SourceError, SourceOptions, state_removal_sql};
 
 /// Returns whether the database was built from a dump, and has yet to get its first slot.
@@ -32,16 +32,10 @@ pub(super) async fn resume(
 
     let moves = survey.situation.resumption();
     let moves = moves.map_err(|refusal| describe_refusal(refusal, survey))?;
-    // The loss grows until the slot exists, so a failure of the store must not prevent that.
     // A dump's state must not reach the store, from which `adopt_copy` could not remove it.
-    if moves.contains(&Move::ResumeAtEnd)
-        && !is_copy
-        && survey.stored.has_checkpoint()
-        && let Err(error) = survey.store.record_loss(database).await
-    {
-        tracing::warn!(
-            "Could not record the loss of replication slot {name}, so start outboxd before the server restarts: {error}."
-        );
+    if !is_copy {
+        let warning = record_resumption(database, survey, moves).await;
+        admit(warning, output).map_err(CommandError::Preflight)?;
     }
 
     for change in moves {

@@ -179,7 +179,7 @@ impl State {
             slot: self.has_slot.then(|| ObservedSlot {
                 confirmed: Lsn::new(self.confirmed),
                 catalog_xmin: Some(Xid(self.oldest_needed())),
-                is_synced: !self.timelines.is_empty(),
+                is_synced: self.is_slot_synced,
                 holder: self.holder.as_ref().map(|holder| holder.pid),
                 is_held_by_relay: self.holder.is_some(),
             }),

@@ -4,7 +4,7 @@ use super::state::State;
 use crate::config::PostgresSettings;
 use crate::model::SlotName;
 use crate::relay::WalStore;
-use crate::relay::wal::{Move, apply_move};
+use crate::relay::wal::{Survey, apply_move, record_resumption};
 use crate::simulation::fault::Fault;
 use crate::simulation::milestone::Milestone;
 use crate::source::postgres::{SlotFacts, SlotSession, SourceError};
@@ -152,17 +152,13 @@ pub(super) async fn resume(
 ) -> Result<(), SourceError> {
     let source = &config.source;
     session.claim_slot(&source.slot).await?;
-    if session.slot_facts(&source.slot).await?.is_some() {
-        return Ok(());
-    }
+    let facts = session.facts(source).await?;
+    let survey = Survey::for_command(session, &WalStore::for_command(config), facts).await?;
+    let moves = survey.situation.resumption().unwrap_or_default();
 
-    let recovery = session.slot_facts(&source.slot.recovery()).await?;
-    let change = match recovery {
-        Some(_) => Move::ResumeFromRecovery,
-        None => {
-            WalStore::for_command(config).record_loss(session).await?;
-            Move::ResumeAtEnd
-        }
-    };
-    apply_move(session, source, change).await
+    record_resumption(session, &survey, moves).await;
+    for change in moves {
+        apply_move(session, source, *change).await?;
+    }
+    Ok(())
 }

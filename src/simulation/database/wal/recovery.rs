@@ -27,6 +27,7 @@ impl State {
         });
         self.recover();
         self.take_slot_of_standby();
+        self.is_slot_synced = true;
         self.record_new_server(Fault::Failover);
     }
 

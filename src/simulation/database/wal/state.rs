@@ -61,6 +61,8 @@ pub(super) struct State {
     /// The slot that the connector's file names, which may not exist yet.
     pub(super) slot_name: String,
     pub(super) has_slot: bool,
+    /// Whether the slot is a promoted standby's copy.
+    pub(super) is_slot_synced: bool,
     /// The position of the holding slot, if it exists.
     pub(super) held: Option<u64>,
     /// The position of a holding slot that was lost, until there is a new one.
@@ -115,6 +117,7 @@ impl State {
             hidden_restore: None,
             slot_name: "claims".to_owned(),
             has_slot: options.has_slot,
+            is_slot_synced: false,
             held: None,
             lost_position: None,
             loss: SlotLoss::default(),
@@ -308,6 +311,7 @@ impl State {
     pub(super) fn create_slot(&mut self, position: u64) {
         assert!(!self.has_slot, "two sessions have created the slot");
         self.has_slot = true;
+        self.is_slot_synced = false;
         self.confirmed = position;
         self.replicated = self.wal_end;
         self.world

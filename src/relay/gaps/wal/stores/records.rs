@@ -2,7 +2,7 @@
 
 use super::WalStore;
 use super::merge::merge;
-use crate::model::PublicationName;
+use crate::model::{Lsn, PublicationName};
 use crate::relay::gaps::wal::Stored;
 use crate::source::postgres::{
     RecordedSlot, SlotRecord, SlotSession, SourceError, SourceOptions, StreamFacts,
@@ -17,18 +17,25 @@ impl WalStore {
         ignore_deferrable_error(update.await.map(drop))
     }
 
-    /// Records that the slot is lost, before another one takes its name. After a crash of the server,
-    /// nothing else would tell that one from a slot which a killed relay has read.
-    pub(crate) async fn record_loss(&self, database: &dyn SlotSession) -> Result<(), SourceError> {
+    /// Records that the slot is lost, before another one takes its name, at the `held` position if there is
+    /// one. After a crash of the server, nothing else would tell that slot from one which a killed relay has read.
+    pub(in crate::relay) async fn record_loss(
+        &self,
+        database: &dyn SlotSession,
+        held: Option<Lsn>,
+    ) -> Result<(), SourceError> {
         let update = self.update(database, |stored| {
+            // A held position is stored together with its gap.
+            let has_gap = held.is_some() && stored.position() == held;
             if let Some(mut checkpoint) = stored.gaps.checkpoint.clone()
                 && !checkpoint.is_lost
+                && !has_gap
             {
                 checkpoint.is_lost = true;
                 stored.gaps.replace_checkpoint(checkpoint);
             }
         });
-        ignore_deferrable_error(update.await.map(drop))
+        update.await.map(drop)
     }
 
     /// Records the position of the copy that is about to replace the slot, so that losing the copy opens

@@ -72,6 +72,14 @@ impl State {
         matches!(self.access, Access::Unavailable(_))
     }
 
+    /// Returns the reason that the store could not be read.
+    pub(crate) fn failure(&self) -> Option<&str> {
+        match &self.access {
+            Access::Writable | Access::NoStore => None,
+            Access::Denied(reason) | Access::Unavailable(reason) => Some(reason),
+        }
+    }
+
     /// Returns the state as far as it applies to the database with these facts. One that lacks the
     /// publication is new.
     pub(crate) fn about(&self, stream: &StreamFacts) -> Stored {
