@@ -32,20 +32,8 @@ impl FormerPublication {
             return Ok(None);
         };
 
-        let mut latest = own.clone();
-        if latest.is_for_other_publication(source) {
-            latest = Stored::default();
-        }
-        let mut former = None;
-        for record in store.recorded_slots(database).await? {
-            let stored = Stored::parse(Some(&record.comment), &source.slot);
-            let is_other = record.name == source.slot && record.publication != source.publication;
-            if is_other && (!latest.has_checkpoint() || stored.is_ahead_of(&latest)) {
-                latest = stored;
-                former = Some(record);
-            }
-        }
-        let Some(record) = former else {
+        let records = store.recorded_slots(database).await?;
+        let Some((record, stored)) = find_last_used(own, records, source) else {
             return Ok(None);
         };
 
@@ -68,7 +56,7 @@ impl FormerPublication {
         };
         Ok(Some(Self {
             record,
-            stored: latest,
+            stored,
             is_covered,
         }))
     }
@@ -122,6 +110,29 @@ impl FormerPublication {
     }
 }
 
+/// Returns the slot's latest record with its state, if that is under another publication.
+fn find_last_used(
+    own: &Stored,
+    records: Vec<RecordedSlot>,
+    source: &SourceOptions,
+) -> Option<(RecordedSlot, Stored)> {
+    let mut latest = own.clone();
+    if latest.is_for_other_publication(source) {
+        latest = Stored::default();
+    }
+
+    let mut former = None;
+    for record in records {
+        let stored = Stored::parse(Some(&record.comment), &source.slot);
+        let is_other = record.name == source.slot && record.publication != source.publication;
+        if is_other && (!latest.has_checkpoint() || stored.is_later_than(&latest)) {
+            latest = stored;
+            former = Some(record);
+        }
+    }
+    Some((former?, latest))
+}
+
 pub(super) async fn observe(
     database: &dyn SlotSession,
     stream: &StreamFacts,
@@ -170,4 +181,36 @@ async fn compare_pending(
         }
         _ => None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::PublicationName;
+    use crate::relay::wal::findings::samples;
+
+    #[test]
+    fn last_publication_is_found_although_a_failover_has_taken_the_position_back() {
+        let config = samples::config();
+        let slot = &config.source.slot;
+        let comment = |position: &str, time: u32| {
+            format!(
+                "outboxd slot={slot} at={position} xid=1 read=0 system=7 since=0; outboxd gaps of {slot}: \
+                 {{\"checkpoint\":{{\"writer\":1,\"destination\":1,\"mark\":{{}},\"observed_at\":{time}}}}}"
+            )
+        };
+        let own = Stored::parse(Some(&comment("0/20", 2)), slot);
+
+        for (position, time, is_last) in [("0/10", 3, true), ("0/20", 2, false), ("0/30", 1, false)]
+        {
+            let other = RecordedSlot {
+                name: slot.clone(),
+                owner: config.identity(),
+                publication: PublicationName::new("other").unwrap(),
+                comment: comment(position, time).into(),
+            };
+            let found = find_last_used(&own, vec![other], &config.source);
+            assert_eq!(found.is_some(), is_last, "{position}");
+        }
+    }
 }

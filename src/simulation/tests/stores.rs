@@ -2,11 +2,11 @@
 
 use std::rc::Rc;
 
-use super::script::{deleted, seconds};
+use super::script::{deleted, in_second_table, seconds};
 use super::{check, event};
 use crate::model::Cause;
 use crate::simulation::fault::Fault;
-use crate::simulation::options::{Options, Sink, Source};
+use crate::simulation::options::{Listing, Options, Sink, Source};
 use crate::simulation::scenario::Scenario;
 
 pub(super) const WITH_TOPIC: Options = Options {
@@ -173,6 +173,44 @@ fn new_owner_notices_a_loss_that_only_the_unavailable_topic_shows() {
 
         run.set_store_down(false);
         run.finish().await;
+    });
+}
+
+/// The comment is older than the topic, which alone shows that the slot has passed the second table's event.
+#[test]
+fn table_that_was_unlisted_under_another_role_gets_its_gap_once_the_topic_is_read() {
+    let options = Options {
+        owns_publication: true,
+        tables: 2,
+        listing: Listing::Both,
+        ..WITH_TOPIC
+    };
+    let faults = [Fault::Crash, Fault::NewTableList];
+    check(options, &faults, async |run| {
+        run.start(0);
+        run.deliver(&[in_second_table("a")]).await;
+        run.crash().await;
+        run.stop().await;
+
+        run.database.inject(Fault::NewOwner);
+        run.list(Listing::First);
+        run.start(0);
+        run.commit(&[in_second_table("b")]).await;
+        run.deliver(&[event("c")]).await;
+        seconds(30).await;
+        run.stop().await;
+
+        run.database.inject(Fault::NewOwner);
+        run.list(Listing::Both);
+        run.set_store_down(true);
+        run.start(0);
+        run.commit(&[in_second_table("d")]).await;
+        let is_delivered = || run.stored("claims").contains(&3);
+        run.wait_until("delivery continues", is_delivered).await;
+
+        run.set_store_down(false);
+        run.finish().await;
+        assert_eq!(run.database.definite_gaps(), 1);
     });
 }
 

@@ -136,6 +136,14 @@ impl KnownTables {
         !self.names.is_subset(&names)
     }
 
+    /// Returns whether these settings may have left out an outbox of `other`, at a time that it does not know.
+    pub(crate) fn may_have_left_out(&self, other: &Self) -> bool {
+        let has_same_history =
+            self.selection == other.selection && self.unlisted_since == other.unlisted_since;
+        let mut outboxes = other.names.iter().chain(&other.dropped);
+        !has_same_history && outboxes.any(|name| !self.names.contains(name))
+    }
+
     /// Adds an outbox that the unchanged settings match.
     pub(crate) fn insert(&mut self, table: &TableName) {
         let name = hash(table);

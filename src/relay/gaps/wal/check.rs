@@ -59,6 +59,9 @@ impl Gaps {
         if is_held_by_relay(&now) {
             return Err(Failure::SlotTaken);
         }
+        if is_takeover || !opened.is_empty() {
+            self.store().mark_former_topic_unread();
+        }
         Ok(self.report(database, occasion, opened, &now).await?)
     }
 

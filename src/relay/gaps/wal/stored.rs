@@ -46,6 +46,9 @@ pub(super) struct Origin {
     pub(super) publication: Option<String>,
     /// The id and `until_xid` of each gap that was taken from another store.
     pub(super) taken: Vec<(u64, u32)>,
+    /// The time of each checkpoint that was read in another store (format 7).
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) seen: Vec<i64>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -302,8 +305,25 @@ impl Stored {
         }
     }
 
-    /// Returns whether this has a later position of the same slot.
-    pub(in crate::relay) fn is_ahead_of(&self, other: &Self) -> bool {
+    /// Returns the time of the checkpoint, unless an earlier release has written it.
+    pub(super) fn observed_at(&self) -> Option<i64> {
+        self.gaps.checkpoint.as_ref()?.observed_at
+    }
+
+    /// Returns whether this is a later state of the same slot.
+    pub(in crate::relay) fn is_later_than(&self, other: &Self) -> bool {
+        match (&self.gaps.checkpoint, &other.gaps.checkpoint) {
+            // A failover or a restore can take positions back, but not the time.
+            (Some(own), Some(theirs)) => match own.observed_at.zip(theirs.observed_at) {
+                Some((own, theirs)) if own != theirs => own > theirs,
+                _ => self.is_ahead_of(other) && own.mark.time >= theirs.mark.time,
+            },
+            (Some(_), None) => true,
+            (None, _) => other.is_blank() && !self.is_blank(),
+        }
+    }
+
+    fn is_ahead_of(&self, other: &Self) -> bool {
         let records = self.record.as_ref().zip(other.record.as_ref());
         records.is_some_and(|(own, other)| {
             own.reads.system == other.reads.system && own.confirmed > other.confirmed

@@ -15,6 +15,7 @@ mod records;
 mod removal;
 mod state;
 mod topic;
+mod unseen;
 mod update;
 
 use std::sync::Arc;
@@ -245,6 +246,15 @@ impl WalStore {
             *self.0.failure.lock(),
             Some(TransactionSetupError::Transient(_))
         )
+    }
+
+    /// Makes another read of a former topic due, because the slot's last reader may have had another role.
+    pub(super) fn mark_former_topic_unread(&self) {
+        if self.has_named_topic() && !self.is_topic() {
+            let reason = "it has not been read since the start".to_owned();
+            let mut failure = self.0.failure.lock();
+            failure.get_or_insert(TransactionSetupError::Transient(reason));
+        }
     }
 
     /// Reads the topic, and remembers its content or the brokers' error.

@@ -91,9 +91,15 @@ impl Gaps {
         let database = self.connect().await?;
         let store = self.store();
         store.load_topic(&*database).await?;
+        if store.is_topic_unread() {
+            return Ok(());
+        }
 
-        if store.is_topic() && !store.is_topic_unread() {
+        if store.is_topic() {
             self.store_due(&*database, Occasion::Check).await?;
+        } else if store.has_state_in_topic() && self.tracker().is_streaming() {
+            // Every update moves the former topic's gaps, which the next start may be unable to read.
+            store.update(&*database, |_| ()).await?;
         }
         Ok(())
     }

@@ -170,6 +170,11 @@ fn covers(
     let has_all_tables = tables.is_empty() && gap["backfill"].is_null();
     let has_table = has_all_tables || tables.iter().any(|table| *table == name);
 
+    // Transaction IDs count only on their own system, so an audit compares all rows.
+    if gap["system"] == "" {
+        return has_table;
+    }
+
     // The manual asks for an audit of all rows after a restore, whose transaction IDs may be reused.
     let precedes = |restore| gap["since"]["time"].as_i64() <= Some(restore);
     let is_start_doubtful = hidden_restore.is_some_and(precedes) && gap["is_tentative"] == false;

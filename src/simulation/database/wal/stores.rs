@@ -99,20 +99,10 @@ impl State {
         self.on_state_stored();
     }
 
-    /// Gives the publication to the connector's role, or takes it away.
+    /// Gives the publication to the connector's role, or takes it away. This is like a change of the role:
+    /// `ALTER PUBLICATION` would also start an audit, which would excuse most losses.
     pub(super) fn change_owner(&mut self) {
         self.catalog.is_owned = !self.catalog.is_owned;
-
-        // PostgreSQL rewrites the publication's row each time, which starts an audit. That would excuse
-        // most losses, so it is simulated only if the topic knows of an unlisted table. If a start cannot
-        // read the topic, the audit is all that covers that table (docs/concepts/gaps.md).
-        if self.catalog.is_owned && self.text_in(Store::Topic).contains("unlisted_since") {
-            let xid = self.assign_xid();
-            self.append_replicated();
-            if let Some(publication) = &mut self.catalog.publication {
-                publication.xid = xid;
-            }
-        }
 
         let actor = format_args!("publication owned={}", self.catalog.is_owned);
         self.world.on_effect(actor, Fault::NewOwner);

@@ -5,13 +5,13 @@
 use rdkafka::producer::BaseRecord;
 use serde_json::{Map, Value};
 
-use super::fixture::{Fixture, Role};
+use super::fixture::{Fixture, Role, insert, keys};
 use crate::log::holding_slot::{holding_slot_of, insert_and_delete_sql, keys_until, slots};
 use crate::support::database::OUTBOX_DDL;
 use crate::support::missing_events::{
     open_gaps, run_as_printed, wait_for_open_gap, wait_until_gaps_close,
 };
-use crate::support::outboxd::{CommandOutput, Outboxd, warnings_and_errors};
+use crate::support::outboxd::{CommandOutput, Outboxd, Setup, warnings_and_errors};
 use crate::support::proxy::{Fault, Proxy};
 use crate::support::role::state_topic;
 use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services};
@@ -226,6 +226,41 @@ async fn open_gap_moves_with_ownership_and_settings() {
     fixture.close_gap(&id);
     fixture.give_publication_to(&name).await;
     fixture.assert_start_has_gap(&id, false).await;
+}
+
+/// The owner has read the topic while it was still empty.
+#[tokio::test(flavor = "multi_thread")]
+async fn outbox_that_another_role_has_left_out_gets_a_gap() {
+    let schema = format!("{OUTBOX_DDL} CREATE TABLE second (LIKE outbox INCLUDING ALL);");
+    let mut fixture = Fixture::create(Services::shared(), &schema, Role::Reader).await;
+    let name = fixture.database.name.clone();
+    let offsets = state_topic(&fixture.database);
+    let publish = format!("ALTER PUBLICATION {name} ADD TABLE second");
+    fixture.database.execute(&publish).await;
+
+    let mut as_owner = Setup::new(&fixture.database);
+    as_owner.set("table.include.list", "public.outbox,public.second");
+    as_owner.set("offset.storage.topic", &offsets);
+    let owner = as_owner.start().await;
+    owner.freeze().await;
+    let disconnect = "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = current_database()";
+    fixture.database.execute(disconnect).await;
+    fixture.database.wait_until_slot_is_free().await;
+
+    fixture.setup.set("offset.storage.topic", &offsets);
+    let other = fixture.setup.start().await;
+    let lost = insert("lost", 1).replace("INTO outbox", "INTO second");
+    fixture.run_in_new_session(&lost).await;
+    fixture.deliver("next").await;
+    fixture.stop(other).await;
+
+    owner.signal("CONT");
+    let gap = eventually("the topic's state has opened a gap", async || {
+        let mut gaps = open_gaps(&owner).await.into_iter();
+        gaps.find(|gap| gap.description.contains("was not listed") && gap.state != "checking")
+    })
+    .await;
+    assert_eq!(fixture.send(&gap, 0), keys("lost", 1), "{gap:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,18 +3,19 @@
 //! A former store is never changed, since the role can usually no longer write it. Each store
 //! instead lists the gaps that it has taken from others, so that a closed gap does not open again.
 
+use super::unseen::{find_unseen_gap, unused_id};
 use crate::relay::gaps::ledger::Gap;
 use crate::relay::gaps::wal::Stored;
 
-/// The number of taken gaps that a store remembers.
-const MAX_TAKEN: usize = 64;
+/// The number of other stores' gaps, and of their checkpoints, that a store remembers.
+const MAX_REMEMBERED: usize = 64;
 
 /// Returns the latest state, with every gap that no store has closed.
 pub(super) fn merge(current: &Stored, formers: &[Stored]) -> Stored {
     let all = || std::iter::once(current).chain(formers);
     let mut latest = current;
     for former in formers {
-        if is_later(former, latest) {
+        if former.is_later_than(latest) {
             latest = former;
         }
     }
@@ -42,26 +43,26 @@ pub(super) fn merge(current: &Stored, formers: &[Stored]) -> Stored {
         }
     }
 
-    let taken = &mut merged.origin.taken;
-    for gap in formers.iter().flat_map(|stored| stored.gaps.all()) {
-        if !taken.contains(&(gap.id, gap.until_xid)) {
-            taken.push((gap.id, gap.until_xid));
-        }
+    for mut gap in all().filter_map(|other| find_unseen_gap(other, latest)) {
+        gap.id = unused_id(&Vec::from_iter(all().chain([&merged])), gap.until_time);
+        merged.gaps.put(&gap);
     }
-    taken.drain(..taken.len().saturating_sub(MAX_TAKEN));
+
+    let gaps = formers.iter().flat_map(|stored| stored.gaps.all());
+    let taken = gaps.map(|gap| (gap.id, gap.until_xid));
+    remember(&mut merged.origin.taken, taken);
+    let seen = formers.iter().filter_map(Stored::observed_at);
+    remember(&mut merged.origin.seen, seen);
     merged
 }
 
-fn is_later(former: &Stored, current: &Stored) -> bool {
-    match (&former.gaps.checkpoint, &current.gaps.checkpoint) {
-        // A failover or a restore can take positions back, but not the time.
-        (Some(theirs), Some(own)) => match theirs.observed_at.zip(own.observed_at) {
-            Some((theirs, own)) if theirs != own => theirs > own,
-            _ => former.is_ahead_of(current) && theirs.mark.time >= own.mark.time,
-        },
-        (Some(_), None) => true,
-        (None, _) => current.is_blank() && !former.is_blank(),
+fn remember<T: PartialEq>(list: &mut Vec<T>, items: impl Iterator<Item = T>) {
+    for item in items {
+        if !list.contains(&item) {
+            list.push(item);
+        }
     }
+    list.drain(..list.len().saturating_sub(MAX_REMEMBERED));
 }
 
 /// A gap that an audit has left unverified keeps its id, but is no longer open.
@@ -83,8 +84,8 @@ fn has_closed(stored: &Stored, gap: &Gap) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::SlotName;
-    use crate::relay::gaps::ledger::AuditResult;
+    use crate::model::{RelationId, SlotName, TableName, Timestamp, short_digest};
+    use crate::relay::gaps::ledger::{AuditResult, GapBoundary};
 
     fn open(stored: &mut Stored, id: u64, until_xid: u32) {
         stored.gaps.put(&Gap {
@@ -134,8 +135,8 @@ mod tests {
         for position in ["0/10", "0/20", "0/30"] {
             let later = with_checkpoint(position, "2");
 
-            assert_eq!(moved(&earlier, &later), later);
-            assert_eq!(moved(&later, &earlier), later);
+            assert_eq!(moved(&earlier, &later).gaps, later.gaps);
+            assert_eq!(moved(&later, &earlier).gaps, later.gaps);
         }
     }
 
@@ -157,6 +158,73 @@ mod tests {
 
         assert_eq!(moved(&own, &behind), own);
         assert_eq!(moved(&own, &ahead), ahead);
+    }
+
+    /// Returns the state of a process that started from `known`, and has streamed these tables.
+    fn after_listing(known: &Stored, names: &[&str], time: i64) -> Stored {
+        let table = |name: &&str| TableName {
+            schema: "public".to_owned(),
+            name: (*name).to_owned(),
+        };
+        let tables = Vec::from_iter(names.iter().map(|name| (RelationId(1), table(name))));
+        let selection = u32::from_be_bytes(short_digest(&names.join(",")));
+
+        let mut stored = known.clone();
+        let checkpoint = stored.gaps.checkpoint.as_mut().unwrap();
+        checkpoint.observed_at = Some(time * 1000);
+        let since = GapBoundary::from_time(Some(Timestamp::from_unix_micros(time * 1_000_000)));
+        let known = checkpoint.tables.get_or_insert_default();
+        known.update(&tables, |_| true, selection, since);
+        stored
+    }
+
+    fn first_state(names: &[&str]) -> Stored {
+        after_listing(&with_checkpoint("0/20", "1"), names, 100)
+    }
+
+    #[test]
+    fn outbox_that_an_unseen_store_has_left_out_gets_one_gap() {
+        let both: &[&str] = &["claims", "orders"];
+        for last in [both, &["claims"]] {
+            let comment = first_state(both);
+            let topic = after_listing(&moved(&Stored::default(), &comment), &["claims"], 200);
+            let mut comment = after_listing(&after_listing(&comment, both, 300), last, 400);
+            open(&mut comment, 399, 10);
+
+            assert_eq!(ids(&moved(&topic, &comment)), [399, 398]);
+            let mut comment = moved(&comment, &topic);
+            assert_eq!(ids(&moved(&comment, &topic)), [399, 398]);
+
+            comment.gaps.close(398);
+            assert_eq!(ids(&moved(&comment, &topic)), [399]);
+            assert_eq!(ids(&moved(&topic, &comment)), [399]);
+        }
+    }
+
+    #[test]
+    fn store_that_was_seen_or_has_left_nothing_out_opens_no_gap() {
+        let comment = first_state(&["claims", "orders"]);
+        let in_topic = |names| after_listing(&moved(&Stored::default(), &comment), names, 200);
+
+        let topic = in_topic(&["claims"]);
+        let seen = after_listing(&moved(&comment, &topic), &["claims", "orders"], 300);
+        assert!(ids(&moved(&seen, &topic)).is_empty());
+
+        let unseen = after_listing(&comment, &["claims", "orders"], 300);
+        assert!(ids(&moved(&unseen, &in_topic(&["claims", "orders"]))).is_empty());
+        assert!(ids(&moved(&unseen, &in_topic(&["claims", "orders", "x"]))).is_empty());
+    }
+
+    #[test]
+    fn loss_that_only_an_unseen_store_records_gets_a_gap() {
+        let comment = first_state(&["claims"]);
+        let mut topic = after_listing(&moved(&Stored::default(), &comment), &["claims"], 200);
+        topic.gaps.checkpoint.as_mut().unwrap().is_lost = true;
+
+        let merged = moved(&after_listing(&comment, &["claims"], 300), &topic);
+
+        assert_eq!(ids(&merged), [299]);
+        assert_eq!(merged.gaps.open[0].moved_to, Some(0x20));
     }
 
     #[test]

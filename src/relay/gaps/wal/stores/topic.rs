@@ -493,6 +493,13 @@ mod tests {
     }
 
     #[test]
+    fn origin_of_format_7_opens_whole() {
+        let text = read_sample("format-7-origin.json");
+        let origin: crate::relay::gaps::wal::stored::Origin = serde_json::from_str(&text).unwrap();
+        assert_preserved(&text, &json!(origin).to_string());
+    }
+
+    #[test]
     fn decisions_and_periods_of_format_6_open_whole() {
         let text = read_sample("format-6-decisions.json");
         let amendment = Entry::parse(&text, &slot());
