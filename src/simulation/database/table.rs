@@ -45,7 +45,7 @@ pub(super) struct TableDatabase {
     tables: Vec<MemorySource>,
     /// The part of each open transaction in each table.
     open_transactions: Mutex<BTreeMap<u64, Vec<u64>>>,
-    /// The rows of marks that have missed another row. Exactly-once delivery may take such a row for
+    /// The rows of marks that may have missed another row. Exactly-once delivery may take such a row for
     /// the missed one if it is reset (see `relay::delivery::exactly_once::rows`).
     partly_marked: Arc<Mutex<Vec<EventNumber>>>,
     row_faults: Arc<RowFaults>,
@@ -366,7 +366,8 @@ macro_rules! poll_session {
 
             async fn mark_delivered(&self, table: &TableMapping, rows: &[RowHandle]) -> Result<u64> {
                 let mark = self.request(id(table), |source, session| {
-                    self.row_faults.check_write(source, rows.iter().map(RowHandle::id))?;
+                    let checked = self.row_faults.check_write(source, rows.iter().map(RowHandle::id));
+                    checked.inspect_err(|_| self.on_mark_refused(source, rows))?;
                     let count = execute(session.mark_delivered(table, rows))?;
                     self.on_marked(source, rows.len());
                     Ok(count)
@@ -494,6 +495,14 @@ impl TableSession {
     fn events(&self, ids: &[String]) -> Vec<EventNumber> {
         let oracle = self.world().oracle();
         ids.iter().filter_map(|id| oracle.find(id)).collect()
+    }
+
+    /// The relay marks these rows in parts, but counts the rows that it has missed for all of them.
+    fn on_mark_refused(&self, table: &MemorySource, rows: &[RowHandle]) {
+        let unmarked = table.unmarked_rows().into_iter();
+        let refused = unmarked.filter(|(id, _)| rows.iter().any(|row| row.id() == id));
+        let events = self.events(&Vec::from_iter(refused.map(|(_, event)| event)));
+        self.partly_marked.lock().extend(events);
     }
 
     /// Has the oracle judge a statement that was to mark this many rows.

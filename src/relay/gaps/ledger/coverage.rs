@@ -126,6 +126,15 @@ impl KnownTables {
         self.unlisted_since.clone().unwrap_or_default()
     }
 
+    pub(crate) fn is_unlisted_since_unknown(&self) -> bool {
+        self.unlisted_since == Some(GapBoundary::default())
+    }
+
+    /// Records that the `dropped` outboxes may have been left out at any time.
+    pub(crate) fn forget_unlisted_since(&mut self) {
+        self.unlisted_since = (!self.dropped.is_empty()).then(GapBoundary::default);
+    }
+
     pub(crate) fn has_selection(&self, selection: u32) -> bool {
         self.selection == Some(selection)
     }
@@ -138,10 +147,9 @@ impl KnownTables {
 
     /// Returns whether these settings may have left out an outbox of `other`, at a time that it does not know.
     pub(crate) fn may_have_left_out(&self, other: &Self) -> bool {
-        let has_same_history =
-            self.selection == other.selection && self.unlisted_since == other.unlisted_since;
-        let mut outboxes = other.names.iter().chain(&other.dropped);
-        !has_same_history && outboxes.any(|name| !self.names.contains(name))
+        let is_lacking = |name| !self.names.contains(name);
+        self.selection != other.selection && other.names.iter().any(is_lacking)
+            || self.unlisted_since != other.unlisted_since && other.dropped.iter().any(is_lacking)
     }
 
     /// Adds an outbox that the unchanged settings match.
@@ -174,10 +182,7 @@ impl KnownTables {
         since: GapBoundary,
     ) {
         match self.selection.replace(selection) {
-            None => {
-                self.unlisted_since =
-                    Some(GapBoundary::default()).filter(|_| !self.dropped.is_empty())
-            }
+            None => self.forget_unlisted_since(),
             Some(earlier) if earlier != selection && self.has_other_than(tables) => {
                 self.unlisted_since.get_or_insert_with(|| since.clone());
             }

@@ -51,6 +51,27 @@ pub(super) struct Origin {
     pub(super) seen: Vec<i64>,
 }
 
+impl Origin {
+    pub(super) fn add_taken(&mut self, gaps: impl Iterator<Item = (u64, u32)>) {
+        remember(&mut self.taken, gaps);
+    }
+
+    pub(super) fn add_seen(&mut self, times: impl Iterator<Item = i64>) {
+        remember(&mut self.seen, times);
+    }
+}
+
+/// Adds the items that are new, and forgets the oldest ones beyond a limit.
+fn remember<T: PartialEq>(list: &mut Vec<T>, items: impl Iterator<Item = T>) {
+    const LIMIT: usize = 64;
+    for item in items {
+        if !list.contains(&item) {
+            list.push(item);
+        }
+    }
+    list.drain(..list.len().saturating_sub(LIMIT));
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct CommentGaps {
@@ -148,7 +169,22 @@ impl CommentGaps {
         let previous = self.checkpoint.as_ref().and_then(|old| old.observed_at);
         let earliest = previous.map(|time| time.saturating_add(1));
         checkpoint.observed_at = checkpoint.observed_at.max(earliest);
+
+        // A merge may have learnt this after the writer has taken over the lists.
+        let previous = self.known_tables();
+        let is_unknown = previous.is_some_and(KnownTables::is_unlisted_since_unknown);
         self.checkpoint = Some(checkpoint);
+        if is_unknown {
+            self.forget_unlisted_since();
+        }
+    }
+
+    /// Makes the gap of an outbox that is listed again cover all its rows.
+    pub(super) fn forget_unlisted_since(&mut self) {
+        let checkpoint = self.checkpoint.as_mut();
+        if let Some(tables) = checkpoint.and_then(|checkpoint| checkpoint.tables.as_mut()) {
+            tables.forget_unlisted_since();
+        }
     }
 
     /// Returns the outboxes that have been streamed, if a checkpoint lists them.
@@ -335,6 +371,9 @@ impl Stored {
         self.record.clone_from(&former.record);
         let own = std::mem::replace(&mut self.gaps, former.gaps.clone());
         own.all().for_each(|gap| self.gaps.include(gap));
+
+        let seen = former.origin.seen.iter().copied();
+        self.origin.add_seen(seen.chain(former.observed_at()));
     }
 
     /// Forgets the slot's position, because its reader is still moving it.

@@ -72,6 +72,8 @@ struct Shared {
     records: OpenRecords,
     /// The error of the last read of the topic.
     failure: Mutex<Option<TransactionSetupError>>,
+    /// Whether another process may have written to a former topic since that read.
+    is_topic_outdated: AtomicBool,
     /// Whether the last preflight has given up on the topic early.
     was_hurried: AtomicBool,
     /// Whether a preflight has found neither the publication nor the slot.
@@ -105,6 +107,7 @@ impl WalStore {
             content: Mutex::default(),
             records: Mutex::default(),
             failure: Mutex::default(),
+            is_topic_outdated: AtomicBool::new(false),
             was_hurried: AtomicBool::new(false),
             has_seen_new_database: AtomicBool::new(false),
         }))
@@ -240,20 +243,19 @@ impl WalStore {
             .is_some_and(|content| !content.text.is_empty())
     }
 
-    /// Returns whether the last read of the topic has failed, although another may succeed.
+    /// Returns whether the last read of the topic is outdated, or has failed although another may succeed.
     pub(super) fn is_topic_unread(&self) -> bool {
-        matches!(
+        let has_failed = matches!(
             *self.0.failure.lock(),
             Some(TransactionSetupError::Transient(_))
-        )
+        );
+        has_failed || self.0.is_topic_outdated.load(Ordering::Relaxed)
     }
 
     /// Makes another read of a former topic due, because the slot's last reader may have had another role.
     pub(super) fn mark_former_topic_unread(&self) {
         if self.has_named_topic() && !self.is_topic() {
-            let reason = "it has not been read since the start".to_owned();
-            let mut failure = self.0.failure.lock();
-            failure.get_or_insert(TransactionSetupError::Transient(reason));
+            self.0.is_topic_outdated.store(true, Ordering::Relaxed);
         }
     }
 
@@ -281,6 +283,7 @@ impl WalStore {
             result = async { topic.state_record()?.check_writable().await }.await;
         }
         *self.0.failure.lock() = result.err();
+        self.0.is_topic_outdated.store(false, Ordering::Relaxed);
         Ok(())
     }
 

@@ -5,7 +5,7 @@
 use rdkafka::producer::BaseRecord;
 use serde_json::{Map, Value};
 
-use super::fixture::{Fixture, Role, insert, keys};
+use super::fixture::{Fixture, Role, insert};
 use crate::log::holding_slot::{holding_slot_of, insert_and_delete_sql, keys_until, slots};
 use crate::support::database::OUTBOX_DDL;
 use crate::support::missing_events::{
@@ -228,6 +228,29 @@ async fn open_gap_moves_with_ownership_and_settings() {
     fixture.assert_start_has_gap(&id, false).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn former_topic_does_not_hide_the_gap_in_a_former_publication() {
+    let mut fixture = Fixture::with_topic(Services::shared()).await;
+    let name = fixture.database.name.clone();
+    let create = format!(
+        "CREATE PUBLICATION new FOR TABLE outbox WITH (publish = 'insert'); ALTER PUBLICATION new OWNER TO {name}"
+    );
+    fixture.database.execute(&create).await;
+    fixture.stop(fixture.setup.start().await).await;
+
+    fixture.give_publication_to(&name).await;
+    let outboxd = fixture.setup.start().await;
+    fixture.stop(outboxd).await;
+    fixture.write_and_delete("lost").await;
+    fixture.advance_slot().await;
+    let outboxd = fixture.setup.start().await;
+    let id = wait_for_open_gap(&outboxd, "unknown").await.id;
+    fixture.stop(outboxd).await;
+
+    fixture.setup.set("publication.name", "new");
+    fixture.assert_start_has_gap(&id, true).await;
+}
+
 /// The owner has read the topic while it was still empty.
 #[tokio::test(flavor = "multi_thread")]
 async fn outbox_that_another_role_has_left_out_gets_a_gap() {
@@ -260,7 +283,14 @@ async fn outbox_that_another_role_has_left_out_gets_a_gap() {
         gaps.find(|gap| gap.description.contains("was not listed") && gap.state != "checking")
     })
     .await;
-    assert_eq!(fixture.send(&gap, 0), keys("lost", 1), "{gap:?}");
+
+    // Without a start, the gap cannot tell the row from one that `snapshot.mode=no_data` has left out.
+    let arguments = ["--gap", &gap.id, "--send", "--send-unknown"];
+    as_owner.run_command("audit", &arguments);
+    assert_eq!(
+        keys_until(&fixture.database, "lost-1").await,
+        ["next-1", "lost-1"]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,9 +7,6 @@ use super::unseen::{find_unseen_gap, unused_id};
 use crate::relay::gaps::ledger::Gap;
 use crate::relay::gaps::wal::Stored;
 
-/// The number of other stores' gaps, and of their checkpoints, that a store remembers.
-const MAX_REMEMBERED: usize = 64;
-
 /// Returns the latest state, with every gap that no store has closed.
 pub(super) fn merge(current: &Stored, formers: &[Stored]) -> Stored {
     let all = || std::iter::once(current).chain(formers);
@@ -46,23 +43,15 @@ pub(super) fn merge(current: &Stored, formers: &[Stored]) -> Stored {
     for mut gap in all().filter_map(|other| find_unseen_gap(other, latest)) {
         gap.id = unused_id(&Vec::from_iter(all().chain([&merged])), gap.until_time);
         merged.gaps.put(&gap);
+        // That gap's audit covers only the outboxes that are listed now.
+        merged.gaps.forget_unlisted_since();
     }
 
     let gaps = formers.iter().flat_map(|stored| stored.gaps.all());
-    let taken = gaps.map(|gap| (gap.id, gap.until_xid));
-    remember(&mut merged.origin.taken, taken);
-    let seen = formers.iter().filter_map(Stored::observed_at);
-    remember(&mut merged.origin.seen, seen);
+    let origin = &mut merged.origin;
+    origin.add_taken(gaps.map(|gap| (gap.id, gap.until_xid)));
+    origin.add_seen(formers.iter().filter_map(Stored::observed_at));
     merged
-}
-
-fn remember<T: PartialEq>(list: &mut Vec<T>, items: impl Iterator<Item = T>) {
-    for item in items {
-        if !list.contains(&item) {
-            list.push(item);
-        }
-    }
-    list.drain(..list.len().saturating_sub(MAX_REMEMBERED));
 }
 
 /// A gap that an audit has left unverified keeps its id, but is no longer open.
@@ -199,6 +188,42 @@ mod tests {
             assert_eq!(ids(&moved(&comment, &topic)), [399]);
             assert_eq!(ids(&moved(&topic, &comment)), [399]);
         }
+    }
+
+    #[test]
+    fn outbox_that_is_left_out_again_has_no_known_start_once_an_unseen_store_is_found() {
+        let comment = first_state(&["claims", "orders"]);
+        let topic = after_listing(&moved(&Stored::default(), &comment), &["claims"], 200);
+        let comment = after_listing(&comment, &["claims"], 400);
+
+        let mut merged = moved(&comment, &topic);
+        merged
+            .gaps
+            .replace_checkpoint(comment.gaps.checkpoint.unwrap());
+
+        let since = merged.gaps.known_tables().unwrap().unlisted_since();
+        assert_eq!(since, GapBoundary::default());
+    }
+
+    #[test]
+    fn outbox_that_both_stores_have_long_left_out_opens_no_gap() {
+        let comment = after_listing(&first_state(&["claims", "old"]), &["claims"], 150);
+        let topic = after_listing(&moved(&Stored::default(), &comment), &["claims", "x"], 200);
+
+        let unseen = after_listing(&comment, &["claims"], 300);
+
+        assert!(ids(&moved(&unseen, &topic)).is_empty());
+    }
+
+    #[test]
+    fn former_publication_whose_state_was_inherited_opens_no_gap() {
+        let former = first_state(&["claims"]);
+        let mut inherited = Stored::default();
+        inherited.inherit(&former);
+
+        let later = after_listing(&inherited, &["claims", "orders"], 200);
+
+        assert!(ids(&moved(&former, &later)).is_empty());
     }
 
     #[test]

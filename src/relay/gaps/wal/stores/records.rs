@@ -119,20 +119,21 @@ impl WalStore {
             .chain([&topic.text])
             .chain(topic.others.iter().flatten());
         for (name, owner) in texts.flat_map(|text| recorded_owners(text)) {
-            let (current, formers) = self.parts(&comments, &name);
-            let stored = merge(&current, &formers);
-            let publication = stored
-                .origin
-                .publication
-                .as_deref()
-                .map(PublicationName::new);
+            let (current, mut formers) = self.parts(&comments, &name);
+            let publication = merge(&current, &formers).origin.publication;
             let publication = publication
-                .and_then(Result::ok)
+                .and_then(|name| PublicationName::new(name).ok())
                 .unwrap_or_else(|| configured.clone());
 
-            slots.retain(|slot| {
-                slot.name != name || ![configured, &publication].contains(&&slot.publication)
-            });
+            // The state may since have moved into that publication's own comment.
+            let is_replaced = |slot: &mut RecordedSlot| {
+                slot.name == name && [configured, &publication].contains(&&slot.publication)
+            };
+            let replaced = slots.extract_if(.., is_replaced);
+            let others = replaced.filter(|slot| slot.publication != *configured);
+            formers.extend(others.map(|slot| Stored::parse(Some(&slot.comment), &name)));
+
+            let stored = merge(&current, &formers);
             slots.push(RecordedSlot {
                 comment: stored.write_into("", &name).into(),
                 owner: stored.owner.unwrap_or(owner),

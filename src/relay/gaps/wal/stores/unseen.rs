@@ -16,12 +16,13 @@ pub(super) fn find_unseen_gap(other: &Stored, latest: &Stored) -> Option<Gap> {
     }
 
     let is_lost = other.gaps.checkpoint.as_ref()?.is_lost;
-    let mut lists = other.gaps.known_tables().zip(latest.gaps.known_tables());
+    let lists = other.gaps.known_tables().zip(latest.gaps.known_tables());
     let cause = if is_lost {
         "the slot was lost"
-    } else {
-        lists.take_if(|(other, latest)| other.may_have_left_out(latest))?;
+    } else if lists.is_some_and(|(other, latest)| other.may_have_left_out(latest)) {
         "an outbox was not listed"
+    } else {
+        return None;
     };
 
     Some(Gap {
