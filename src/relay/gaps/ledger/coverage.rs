@@ -135,6 +135,24 @@ impl KnownTables {
         self.unlisted_since = (!self.dropped.is_empty()).then(GapBoundary::default);
     }
 
+    /// Adds the outboxes that only `other` knows, which have been left out since an unknown time.
+    pub(crate) fn add_unlisted(&mut self, other: &Self) {
+        let known = BTreeSet::from_iter(self.all());
+        let unknown = other.all().filter(|name| !known.contains(name));
+        let room = MAX_DROPPED.saturating_sub(self.dropped.len());
+        let unknown = BTreeSet::from_iter(unknown.take(room));
+
+        if !unknown.is_empty() {
+            self.dropped.extend(unknown);
+            self.forget_unlisted_since();
+        }
+    }
+
+    fn all(&self) -> impl Iterator<Item = NameHash> {
+        let absent = self.dropped.iter().chain(&self.awaited);
+        self.names.iter().chain(absent).copied()
+    }
+
     pub(crate) fn has_selection(&self, selection: u32) -> bool {
         self.selection == Some(selection)
     }

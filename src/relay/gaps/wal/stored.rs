@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::first_start::FirstStartNote;
 use crate::model::{ConnectorIdentity, Lsn, Operations, SlotName};
-use crate::relay::gaps::ledger::{GapBoundary, GapLedger, KnownTables};
+use crate::relay::gaps::ledger::{Gap, GapBoundary, GapLedger, KnownTables};
 use crate::source::postgres::{
     Observation, PublicationFacts, PublicationFingerprint, SlotRecord, SourceOptions,
     owner_record_prefix, slot_mark,
@@ -38,7 +38,7 @@ pub(crate) struct Stored {
     pub(super) origin: Origin,
 }
 
-/// What ties a state to other stores. It is empty for one that has always been in its publication's comment.
+/// What ties a state to other stores, or to a former slot or publication.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Origin {
@@ -171,25 +171,22 @@ impl CommentGaps {
         checkpoint.observed_at = checkpoint.observed_at.max(earliest);
 
         // A merge may have learnt this after the writer has taken over the lists.
-        let previous = self.known_tables();
-        let is_unknown = previous.is_some_and(KnownTables::is_unlisted_since_unknown);
-        self.checkpoint = Some(checkpoint);
-        if is_unknown {
-            self.forget_unlisted_since();
-        }
-    }
-
-    /// Makes the gap of an outbox that is listed again cover all its rows.
-    pub(super) fn forget_unlisted_since(&mut self) {
-        let checkpoint = self.checkpoint.as_mut();
-        if let Some(tables) = checkpoint.and_then(|checkpoint| checkpoint.tables.as_mut()) {
+        if let Some((tables, previous)) = checkpoint.tables.as_mut().zip(self.known_tables())
+            && previous.is_unlisted_since_unknown()
+        {
+            tables.add_unlisted(previous);
             tables.forget_unlisted_since();
         }
+        self.checkpoint = Some(checkpoint);
     }
 
     /// Returns the outboxes that have been streamed, if a checkpoint lists them.
     pub(crate) fn known_tables(&self) -> Option<&KnownTables> {
         self.checkpoint.as_ref()?.tables.as_ref()
+    }
+
+    pub(super) fn known_tables_mut(&mut self) -> Option<&mut KnownTables> {
+        self.checkpoint.as_mut()?.tables.as_mut()
     }
 }
 
@@ -366,11 +363,31 @@ impl Stored {
         })
     }
 
+    /// Returns this state's version of a gap. One that an audit has left unverified keeps its id, but is
+    /// no longer open.
+    pub(super) fn find_copy(&self, gap: &Gap) -> Option<&Gap> {
+        let mut gaps = self.gaps.all();
+        gaps.find(|own| own.id == gap.id && own.is_unverified() == gap.is_unverified())
+    }
+
+    /// Returns whether this has taken a gap from another store. One that was extended since counts as another.
+    pub(super) fn has_taken(&self, gap: &Gap) -> bool {
+        self.origin.taken.contains(&(gap.id, gap.until_xid))
+    }
+
+    /// Returns whether this has closed a gap of another store.
+    pub(super) fn has_closed(&self, gap: &Gap) -> bool {
+        let is_open = self.gaps.open.iter().any(|open| open.id == gap.id);
+        self.has_taken(gap) && !is_open && self.find_copy(gap).is_none()
+    }
+
     /// Takes over the state of the connector's former slot or publication. Open gaps of both remain.
     pub(in crate::relay) fn inherit(&mut self, former: &Self) {
         self.record.clone_from(&former.record);
         let own = std::mem::replace(&mut self.gaps, former.gaps.clone());
-        own.all().for_each(|gap| self.gaps.include(gap));
+        for gap in own.all().filter(|gap| !former.has_closed(gap)) {
+            self.gaps.include(gap);
+        }
 
         let seen = former.origin.seen.iter().copied();
         self.origin.add_seen(seen.chain(former.observed_at()));

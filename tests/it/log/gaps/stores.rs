@@ -52,6 +52,17 @@ impl Fixture {
         self.write_and_delete("lost").await;
     }
 
+    /// Makes the stopped connector miss an event, and returns the gap that its next start opens.
+    async fn open_gap(&self) -> String {
+        self.write_and_delete("lost").await;
+        self.advance_slot().await;
+
+        let outboxd = self.setup.start().await;
+        let id = wait_for_open_gap(&outboxd, "unknown").await.id;
+        self.stop(outboxd).await;
+        id
+    }
+
     /// Runs the command that `check` prints for a connector without a store.
     fn create_state_publication(&self) {
         let check = self.setup.run_command("check", &[]);
@@ -229,7 +240,7 @@ async fn open_gap_moves_with_ownership_and_settings() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn former_topic_does_not_hide_the_gap_in_a_former_publication() {
+async fn former_publication_overrides_the_gaps_in_a_former_topic() {
     let mut fixture = Fixture::with_topic(Services::shared()).await;
     let name = fixture.database.name.clone();
     let create = format!(
@@ -237,18 +248,17 @@ async fn former_topic_does_not_hide_the_gap_in_a_former_publication() {
     );
     fixture.database.execute(&create).await;
     fixture.stop(fixture.setup.start().await).await;
+    let closed = fixture.open_gap().await;
 
     fixture.give_publication_to(&name).await;
-    let outboxd = fixture.setup.start().await;
-    fixture.stop(outboxd).await;
-    fixture.write_and_delete("lost").await;
-    fixture.advance_slot().await;
-    let outboxd = fixture.setup.start().await;
-    let id = wait_for_open_gap(&outboxd, "unknown").await.id;
-    fixture.stop(outboxd).await;
+    fixture.assert_start_has_gap(&closed, true).await;
+    fixture.close_gap(&closed);
+    fixture.assert_start_has_gap(&closed, false).await;
+    let open = fixture.open_gap().await;
 
     fixture.setup.set("publication.name", "new");
-    fixture.assert_start_has_gap(&id, true).await;
+    fixture.assert_start_has_gap(&open, true).await;
+    fixture.assert_start_has_gap(&closed, false).await;
 }
 
 /// The owner has read the topic while it was still empty.

@@ -3,7 +3,7 @@
 //! A former store is never changed, since the role can usually no longer write it. Each store
 //! instead lists the gaps that it has taken from others, so that a closed gap does not open again.
 
-use super::unseen::{find_unseen_gap, unused_id};
+use super::unseen::{find_unseen_gap, is_unseen, unused_id};
 use crate::relay::gaps::ledger::Gap;
 use crate::relay::gaps::wal::Stored;
 
@@ -29,22 +29,37 @@ pub(super) fn merge(current: &Stored, formers: &[Stored]) -> Stored {
         .chain(unhandled)
         .find_map(|stored| stored.gaps.unpublished.clone());
 
-    let is_closed = |gap: &Gap| all().any(|stored| has_closed(stored, gap));
+    let is_closed = |gap: &Gap| all().any(|stored| stored.has_closed(gap));
     merged.gaps.open.retain(|gap| !is_closed(gap));
     merged.gaps.unverified.take_if(|period| is_closed(period));
     for gap in all().flat_map(|stored| stored.gaps.all()) {
-        let is_included = has_taken(latest, gap)
-            && find_copy(&merged, gap).is_some_and(|own| !own.is_less_serious_than(gap));
+        let is_included = latest.has_taken(gap)
+            && merged
+                .find_copy(gap)
+                .is_some_and(|own| !own.is_less_serious_than(gap));
         if !is_included && !is_closed(gap) {
             merged.gaps.include(gap);
         }
     }
 
-    for mut gap in all().filter_map(|other| find_unseen_gap(other, latest)) {
-        gap.id = unused_id(&Vec::from_iter(all().chain([&merged])), gap.until_time);
-        merged.gaps.put(&gap);
-        // That gap's audit covers only the outboxes that are listed now.
-        merged.gaps.forget_unlisted_since();
+    for other in all().filter(|other| is_unseen(other, latest)) {
+        let mut gap = find_unseen_gap(other, latest);
+        if let Some(gap) = &mut gap {
+            gap.id = unused_id(&Vec::from_iter(all().chain([&merged])), gap.until_time);
+            merged.gaps.put(gap);
+        }
+
+        // An audit covers only the outboxes that are listed now, so the others get their own gap later.
+        let lists = merged
+            .gaps
+            .known_tables_mut()
+            .zip(other.gaps.known_tables());
+        if let Some((tables, theirs)) = lists {
+            tables.add_unlisted(theirs);
+            if gap.is_some() {
+                tables.forget_unlisted_since();
+            }
+        }
     }
 
     let gaps = formers.iter().flat_map(|stored| stored.gaps.all());
@@ -52,22 +67,6 @@ pub(super) fn merge(current: &Stored, formers: &[Stored]) -> Stored {
     origin.add_taken(gaps.map(|gap| (gap.id, gap.until_xid)));
     origin.add_seen(formers.iter().filter_map(Stored::observed_at));
     merged
-}
-
-/// A gap that an audit has left unverified keeps its id, but is no longer open.
-fn find_copy<'s>(stored: &'s Stored, gap: &Gap) -> Option<&'s Gap> {
-    let mut gaps = stored.gaps.all();
-    gaps.find(|own| own.id == gap.id && own.is_unverified() == gap.is_unverified())
-}
-
-/// A gap that was extended since it was taken counts as another one.
-fn has_taken(stored: &Stored, gap: &Gap) -> bool {
-    stored.origin.taken.contains(&(gap.id, gap.until_xid))
-}
-
-fn has_closed(stored: &Stored, gap: &Gap) -> bool {
-    let is_open = stored.gaps.open.iter().any(|open| open.id == gap.id);
-    has_taken(stored, gap) && !is_open && find_copy(stored, gap).is_none()
 }
 
 #[cfg(test)]
@@ -149,12 +148,15 @@ mod tests {
         assert_eq!(moved(&own, &ahead), ahead);
     }
 
+    fn table(name: &str) -> TableName {
+        TableName {
+            schema: "public".to_owned(),
+            name: name.to_owned(),
+        }
+    }
+
     /// Returns the state of a process that started from `known`, and has streamed these tables.
     fn after_listing(known: &Stored, names: &[&str], time: i64) -> Stored {
-        let table = |name: &&str| TableName {
-            schema: "public".to_owned(),
-            name: (*name).to_owned(),
-        };
         let tables = Vec::from_iter(names.iter().map(|name| (RelationId(1), table(name))));
         let selection = u32::from_be_bytes(short_digest(&names.join(",")));
 
@@ -203,6 +205,38 @@ mod tests {
 
         let since = merged.gaps.known_tables().unwrap().unlisted_since();
         assert_eq!(since, GapBoundary::default());
+    }
+
+    #[test]
+    fn outbox_that_only_an_unseen_store_has_streamed_counts_as_left_out() {
+        let comment = first_state(&["claims"]);
+        let both = ["claims", "orders"];
+        let topic = after_listing(&moved(&Stored::default(), &comment), &both, 200);
+        let comment = after_listing(&comment, &["claims"], 300);
+
+        let mut merged = moved(&comment, &topic);
+        merged
+            .gaps
+            .replace_checkpoint(comment.gaps.checkpoint.unwrap());
+
+        let known = merged.gaps.known_tables().unwrap();
+        let orders = table("orders");
+        assert_eq!(known.find_unknown([&orders]).relisted, [&orders]);
+        assert!(known.is_unlisted_since_unknown());
+    }
+
+    #[test]
+    fn gap_that_a_former_publication_has_closed_is_not_inherited_from_the_topic() {
+        let mut topic = first_state(&["claims"]);
+        open(&mut topic, 1, 10);
+        let mut former = moved(&Stored::default(), &topic);
+        former.gaps.close(1);
+        open(&mut topic, 2, 20);
+
+        let mut own = moved(&Stored::default(), &topic);
+        own.inherit(&former);
+
+        assert_eq!(ids(&moved(&own, &topic)), [2]);
     }
 
     #[test]

@@ -6,15 +6,15 @@
 use crate::relay::gaps::ledger::Gap;
 use crate::relay::gaps::wal::Stored;
 
-/// Returns the gap that `other` calls for if `latest` was written without it. Its period is unknown, so
-/// its audit compares all rows. It has yet to get its id.
-pub(super) fn find_unseen_gap(other: &Stored, latest: &Stored) -> Option<Gap> {
-    // An earlier release does not record what it has seen.
-    let (time, end) = other.observed_at().zip(latest.observed_at())?;
-    if time == end || latest.origin.seen.contains(&time) {
-        return None;
-    }
+/// Returns whether `latest` was written without `other`. An earlier release does not record that.
+pub(super) fn is_unseen(other: &Stored, latest: &Stored) -> bool {
+    let times = other.observed_at().zip(latest.observed_at());
+    times.is_some_and(|(time, end)| time != end && !latest.origin.seen.contains(&time))
+}
 
+/// Returns the gap that an unseen state calls for. Its period is unknown, so its audit compares all rows.
+/// It has yet to get its id.
+pub(super) fn find_unseen_gap(other: &Stored, latest: &Stored) -> Option<Gap> {
     let is_lost = other.gaps.checkpoint.as_ref()?.is_lost;
     let lists = other.gaps.known_tables().zip(latest.gaps.known_tables());
     let cause = if is_lost {
@@ -27,7 +27,7 @@ pub(super) fn find_unseen_gap(other: &Stored, latest: &Stored) -> Option<Gap> {
 
     Some(Gap {
         cause: format!("{cause} while the connector's state was in another store"),
-        until_time: Some(end),
+        until_time: latest.observed_at(),
         moved_to: other.position().filter(|_| is_lost).map(|it| it.offset()),
         ..Gap::default()
     })
