@@ -111,7 +111,7 @@ impl WalSurvey<'_> {
             topics.release_traces_of_slot();
             self.inventory.add_topics(std::mem::take(&mut topics));
             publications.add_to(&retired, &mut self.inventory);
-            publications.add_unread_comments(&retired, &mut self.inventory);
+            publications.add_unread_comments(&state.stored, &retired, &mut self.inventory);
             let is_shared = publications.is_shared(&retired);
             keep_role(
                 database,

@@ -182,6 +182,29 @@ async fn state_that_was_not_judged_is_not_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn state_that_a_new_publication_has_taken_over_is_removed() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let name = &database.name;
+    let create = format!(
+        "CREATE PUBLICATION new FOR TABLE outbox WITH (publish = 'insert'); ALTER PUBLICATION new OWNER TO {name}"
+    );
+    database.execute(&create).await;
+    let mut setup = wal_setup(&database);
+    deliver_one(&setup, &database).await;
+
+    setup.set("publication.name", "new");
+    deliver_one(&setup, &database).await;
+
+    let removed = format!("removed: the connector's state in the comment on publication {name}");
+    apply(&setup, &[]).assert_exit(0, &[&removed]);
+    let catalog = dump_catalog(&database).await;
+    assert!(
+        !catalog.iter().any(|entry| entry.contains("outboxd ")),
+        "{catalog:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn unreadable_offsets_topic_leaves_the_slot_and_its_state() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let mut setup = wal_setup(&database);

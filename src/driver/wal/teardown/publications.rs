@@ -9,6 +9,7 @@ use crate::config::PostgresSettings;
 use crate::driver::postgres::teardown::Sessions;
 use crate::driver::teardown::{Inventory, Removal};
 use crate::model::{ConnectorIdentity, PublicationName, SlotName};
+use crate::relay::StoredState;
 use crate::source::postgres::{
     CommentedPublication, Database, SourceError, as_publication_owner_sql, recorded_owners,
     state_removal_sql,
@@ -155,8 +156,13 @@ impl<'c> Publications<'c> {
         as_publication_owner_sql(&options, &statement)
     }
 
-    /// Adds a loss for each comment with state that a start would not read, and that was thus not judged.
-    pub(super) fn add_unread_comments(&self, retired: &[SlotName], inventory: &mut Inventory) {
+    /// Adds a loss for each comment with state that a start would not read, and that `own` has not taken over.
+    pub(super) fn add_unread_comments(
+        &self,
+        own: &StoredState,
+        retired: &[SlotName],
+        inventory: &mut Inventory,
+    ) {
         let source = &self.config.source;
         let read = [
             source.publication.clone(),
@@ -165,7 +171,12 @@ impl<'c> Publications<'c> {
         ];
         for publication in &self.all {
             let name = &publication.name;
-            if publication.has_state_of(retired) && !read.contains(name) {
+            let mut unread = retired.to_vec();
+            unread.retain(|slot| {
+                !own.has_seen(&StoredState::parse(Some(&publication.comment), slot))
+            });
+
+            if publication.has_state_of(&unread) && !read.contains(name) {
                 let sign = format!("a gap may be open in the comment on publication {name}");
                 inventory.add_loss(sign);
             }

@@ -343,6 +343,12 @@ impl Stored {
         self.gaps.checkpoint.as_ref()?.observed_at
     }
 
+    /// Returns whether this has taken over the last checkpoint of `other`, with the gaps of that time.
+    pub(crate) fn has_seen(&self, other: &Self) -> bool {
+        let time = other.observed_at();
+        time.is_some_and(|time| self.origin.seen.contains(&time))
+    }
+
     /// Returns whether this is a later state of the same slot.
     pub(in crate::relay) fn is_later_than(&self, other: &Self) -> bool {
         match (&self.gaps.checkpoint, &other.gaps.checkpoint) {

@@ -9,7 +9,7 @@ use crate::relay::gaps::wal::Stored;
 /// Returns whether `latest` was written without `other`. An earlier release does not record that.
 pub(super) fn is_unseen(other: &Stored, latest: &Stored) -> bool {
     let times = other.observed_at().zip(latest.observed_at());
-    times.is_some_and(|(time, end)| time != end && !latest.origin.seen.contains(&time))
+    times.is_some_and(|(time, end)| time != end) && !latest.has_seen(other)
 }
 
 /// Returns the gap that an unseen state calls for. Its period is unknown, so its audit compares all rows.
