@@ -214,6 +214,44 @@ fn table_that_was_unlisted_under_another_role_gets_its_gap_once_the_topic_is_rea
     });
 }
 
+#[test]
+fn table_that_only_another_role_has_streamed_is_not_taken_for_a_new_one() {
+    let options = Options {
+        owns_publication: true,
+        has_snapshot: false,
+        tables: 2,
+        listing: Listing::First,
+        ..WITH_TOPIC
+    };
+    check(options, &[Fault::NewTableList], async |run| {
+        run.start(0);
+        run.deliver(&[event("a")]).await;
+        run.stop().await;
+
+        run.database.inject(Fault::NewOwner);
+        run.list(Listing::Both);
+        run.start(0);
+        run.deliver(&[in_second_table("b")]).await;
+        run.stop().await;
+
+        run.database.inject(Fault::NewOwner);
+        run.list(Listing::First);
+        run.set_store_down(true);
+        run.start(0);
+        run.commit(&[in_second_table("c")]).await;
+        seconds(30).await;
+        run.stop().await;
+        let earlier_gaps = run.database.definite_gaps();
+
+        run.list(Listing::Both);
+        run.start(0);
+        seconds(30).await;
+        run.set_store_down(false);
+        run.finish().await;
+        assert_eq!(run.database.definite_gaps(), earlier_gaps + 1);
+    });
+}
+
 /// The process has created the new slot, but has not stored its gap. The promoted server's statistics
 /// cannot tell that slot from one which a killed process has read.
 #[test]

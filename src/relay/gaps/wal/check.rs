@@ -117,11 +117,9 @@ impl Gaps {
             let has_fingerprint = self.tracker().fingerprint.is_some();
             let predates_slot =
                 !has_fingerprint && !database.horizon(self.source()).await?.changed_since_slot;
-            let has_unread_store = !self.store().is_topic() && self.store().is_topic_unread();
             let mut tracker = self.tracker();
             if self.0.generation.load(Ordering::Relaxed) == generation {
                 self.0.generation.fetch_add(1, Ordering::Relaxed);
-                tracker.outboxes.has_unread_store = has_unread_store;
                 load(&mut tracker, &now, state);
                 let opened = tracker.observe(&now, occasion, predates_slot);
                 return Ok((opened, now));

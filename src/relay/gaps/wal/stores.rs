@@ -31,10 +31,13 @@ pub(crate) use state::{Access, Place, State};
 use super::Stored;
 use crate::config::PostgresSettings;
 use crate::model::SlotName;
+use crate::relay::gaps::ledger::selection_hash;
 use crate::relay::state::topic::{FORMER_TIMEOUT, TopicRecord};
 use crate::sink::TransactionSetupError;
 use crate::source::advisory::Advisory;
-use crate::source::postgres::{Comment, SlotSession, SourceError, StateComments, StreamFacts};
+use crate::source::postgres::{
+    Comment, SlotSession, SnapshotMode, SourceError, StateComments, StreamFacts,
+};
 use merge::merge;
 use topic::{Content, OpenRecords, Search, StateTopic};
 
@@ -210,14 +213,24 @@ impl WalStore {
         Ok(self.state(&self.comments(database).await?, true))
     }
 
-    /// Returns whether a start has nothing to judge the slot by but a topic that it has yet to read, as
-    /// when the role has just become an owner.
+    /// Returns whether a start cannot do without a topic that it has yet to read.
     fn depends_on_former_topic(&self, comments: &StateComments) -> bool {
         !self.0.is_command
             && self.has_named_topic()
             && !self.0.has_seen_new_database.load(Ordering::Relaxed)
             && self.topic(comments).known().is_none()
-            && self.parts(comments, self.slot()).0.is_blank()
+            && self.is_insufficient(&self.parts(comments, self.slot()).0)
+    }
+
+    /// Returns whether a start needs more than this state. It is blank if the role has just become an owner,
+    /// and it cannot show that no other store knows an outbox whose earlier rows would be left out.
+    fn is_insufficient(&self, own: &Stored) -> bool {
+        let config = self.config();
+        let selection = || selection_hash(config, &config.source.tables);
+        let known = own.gaps.known_tables();
+        let has_new_lists = known.is_some_and(|known| !known.has_selection(selection()));
+
+        own.is_blank() || has_new_lists && config.source.snapshot == SnapshotMode::NoData
     }
 
     /// Returns whether the topic has to be read as a former store.

@@ -30,8 +30,6 @@ pub(in crate::relay) struct Exclusion {
 #[derive(Debug, Default)]
 pub(in crate::relay::gaps::wal) struct TrackedOutboxes {
     pub(super) known: Option<KnownTables>,
-    /// Whether a former store that has yet to be read may know other outboxes.
-    pub(in crate::relay::gaps::wal) has_unread_store: bool,
     excluded: Vec<Exclusion>,
     /// The number of failed attempts to publish each table.
     failures: HashMap<TableName, u32>,
@@ -159,7 +157,7 @@ impl Tracker {
         let backfilled: HashSet<&TableName> = self.outboxes.publishable().collect();
         if self.settings.wants_earlier_rows {
             uncovered.new.retain(|name| !backfilled.contains(name));
-        } else if !self.outboxes.has_unread_store {
+        } else {
             // Only the rows from before a table's first listing may be left out.
             uncovered.new.retain(|name| known.was_awaited(name));
         }

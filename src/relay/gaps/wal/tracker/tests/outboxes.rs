@@ -120,24 +120,6 @@ fn removed_table_stays_known_and_new_one_becomes_known_once_published() {
 }
 
 #[test]
-fn table_is_listed_for_the_first_time_only_if_every_store_was_read() {
-    for has_unread_store in [false, true] {
-        let mut server = Server::new(true);
-        let first = server.run();
-        server.stop(first);
-
-        let mut second = process(2);
-        second.settings.selection += 1;
-        second.outboxes.has_unread_store = has_unread_store;
-        inspect(&mut second, &[1], &[], false);
-        server.observe(&mut second, START);
-
-        let has_gap = server.stored_gaps().contains(&gap("t1.outbox", false));
-        assert_eq!(has_gap, has_unread_store);
-    }
-}
-
-#[test]
 fn publishable_table_opens_gap_only_after_repeated_failures() {
     let mut server = Server::new(true);
     let mut process = server.run();
