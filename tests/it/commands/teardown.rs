@@ -185,10 +185,8 @@ async fn state_that_was_not_judged_is_not_removed() {
 async fn state_that_a_new_publication_has_taken_over_is_removed() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let name = &database.name;
-    let create = format!(
-        "CREATE PUBLICATION new FOR TABLE outbox WITH (publish = 'insert'); ALTER PUBLICATION new OWNER TO {name}"
-    );
-    database.execute(&create).await;
+    let create = "CREATE PUBLICATION new FOR TABLE outbox WITH (publish = 'insert')";
+    database.execute(create).await;
     let mut setup = wal_setup(&database);
     deliver_one(&setup, &database).await;
 
