@@ -178,6 +178,15 @@ impl Scenario {
         sleep(Duration::from_millis(1)).await;
     }
 
+    /// Stops one replica with SIGTERM, and waits for its exit.
+    pub(super) async fn stop_replica(&self, index: usize) {
+        let replica = &self.replicas[index];
+        replica.is_retired.set(true);
+        replica.instance().inspect(|it| it.termination.cancel());
+        let is_down = || !replica.is_scheduled.get();
+        self.wait_until("the replica has stopped", is_down).await;
+    }
+
     pub(super) fn set_broker_down(&self, is_down: bool) {
         self.broker.lock().down_until = is_down.then(|| Instant::now() + FOREVER);
     }

@@ -157,6 +157,11 @@ impl KnownTables {
         self.selection == Some(selection)
     }
 
+    /// Returns whether the settings are known to have changed.
+    pub(crate) fn has_other_selection(&self, selection: u32) -> bool {
+        self.selection.is_some_and(|known| known != selection)
+    }
+
     /// Returns whether a known outbox is not among these.
     pub(crate) fn has_other_than(&self, tables: &[(RelationId, TableName)]) -> bool {
         let names: BTreeSet<NameHash> = tables.iter().map(|(_, name)| hash(name)).collect();

@@ -213,24 +213,36 @@ impl WalStore {
         Ok(self.state(&self.comments(database).await?, true))
     }
 
-    /// Returns whether a start cannot do without a topic that it has yet to read.
+    /// Returns whether a start has to wait for a topic that may be a former store.
     fn depends_on_former_topic(&self, comments: &StateComments) -> bool {
+        self.has_only_former_topic(comments) || self.may_leave_out_rows(comments)
+    }
+
+    /// Returns whether a start has nothing to judge the slot by but a topic that it has yet to read, as
+    /// when the role has just become an owner.
+    fn has_only_former_topic(&self, comments: &StateComments) -> bool {
         !self.0.is_command
             && self.has_named_topic()
             && !self.0.has_seen_new_database.load(Ordering::Relaxed)
             && self.topic(comments).known().is_none()
-            && self.is_insufficient(&self.parts(comments, self.slot()).0)
+            && self.parts(comments, self.slot()).0.is_blank()
     }
 
-    /// Returns whether a start needs more than this state. It is blank if the role has just become an owner,
-    /// and it cannot show that no other store knows an outbox whose earlier rows would be left out.
-    fn is_insufficient(&self, own: &Stored) -> bool {
+    /// Returns whether a start may leave out the earlier rows of an outbox as new. Only the topic's current
+    /// content shows whether another role has streamed that outbox.
+    fn may_leave_out_rows(&self, comments: &StateComments) -> bool {
         let config = self.config();
-        let selection = || selection_hash(config, &config.source.tables);
-        let known = own.gaps.known_tables();
-        let has_new_lists = known.is_some_and(|known| !known.has_selection(selection()));
+        if self.0.is_command
+            || !self.has_named_topic()
+            || config.source.snapshot != SnapshotMode::NoData
+        {
+            return false;
+        }
 
-        own.is_blank() || has_new_lists && config.source.snapshot == SnapshotMode::NoData
+        let (own, _) = self.parts(comments, self.slot());
+        let selection = selection_hash(config, &config.source.tables);
+        let known = own.gaps.known_tables();
+        known.is_some_and(|known| known.has_other_selection(selection))
     }
 
     /// Returns whether the topic has to be read as a former store.
@@ -278,7 +290,7 @@ impl WalStore {
         let search = match self.select(&comments) {
             Place::Nowhere => Search::None,
             // A new owner's state may be under the key of a former slot or prefix.
-            Place::Publication(_) if !self.depends_on_former_topic(&comments) => Search::None,
+            Place::Publication(_) if !self.has_only_former_topic(&comments) => Search::None,
             // The list only saves the wider search.
             _ => match database.idle_slots().await.unless_refused()? {
                 Some(idle) if idle.iter().all(|slot| slot == self.slot()) => Search::IfMissing,

@@ -1,7 +1,7 @@
 //! Finds what a start has missed in a former store that it could not read.
 //!
-//! A role that has a comment does not wait for the offsets topic, although another role may have read the
-//! slot and stored its state there. The start's own checkpoint then takes the place of that state.
+//! A role that has a comment does not usually wait for the offsets topic, although another role may have read
+//! the slot and stored its state there. The start's own checkpoint then takes the place of that state.
 
 use crate::relay::gaps::ledger::Gap;
 use crate::relay::gaps::wal::Stored;
