@@ -74,11 +74,10 @@ impl Tracker {
             return None;
         }
 
-        // With the new server's statistics, the next process would not notice the failover, and would
-        // trust a position and transaction ids that are being used again.
-        let has_lost_position = anchor.reads.since != now.reads.since
-            && now.recovery_end.is_some_and(|end| end < anchor.confirmed);
-        if has_lost_position {
+        // With the new server's statistics, the next process would not notice a failover, and would trust a
+        // position and transaction ids that are being used again. The end of recovery cannot rule that out,
+        // because the server may have recovered or restarted again.
+        if anchor.reads.since != now.reads.since {
             return None;
         }
 

@@ -373,3 +373,22 @@ fn mark_that_a_failover_or_a_restore_may_have_cut_off_has_no_transaction() {
         assert_eq!(surviving_mark(&mark, &now).xid, None);
     }
 }
+
+/// The end of recovery is that of the last one, and a restart makes the server forget it.
+#[test]
+fn later_recovery_does_not_hide_that_a_failover_has_taken_back_the_final_position() {
+    for has_restarted in [false, true] {
+        let mut server = Server::new(true);
+        let fork = server.now.clone();
+        let mut process = server.run();
+        process.on_disconnected(server.slot().confirmed);
+
+        server.now = fork;
+        server.fail_over();
+        for _ in 0..6 {
+            server.commit();
+        }
+        server.now.recovery_end = (!has_restarted).then_some(server.now.log_end);
+        assert!(process.final_checkpoint(&server.now).is_none());
+    }
+}
