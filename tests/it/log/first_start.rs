@@ -265,13 +265,18 @@ async fn concurrently_started_connectors_share_publication() {
         outboxd.wait_until_reading().await;
     }
     let comment = "SELECT obj_description(oid, 'pg_publication') FROM pg_publication";
-    // Returns the parts of the comment, apart from positions, gaps and connectors.
+    // Returns the parts of the comment, apart from positions, gaps, origins and connectors.
     let read_parts = async || {
         let comment = database.query_text(comment).await?;
         let is_state = |part: &&str| {
-            ["outboxd gaps", "outboxd connector", " xid="]
-                .iter()
-                .any(|text| part.contains(text))
+            [
+                "outboxd gaps",
+                "outboxd origin",
+                "outboxd connector",
+                " xid=",
+            ]
+            .iter()
+            .any(|text| part.contains(text))
         };
         let parts = comment.split("; ").filter(|part| !is_state(part));
         Some(parts.map(str::to_owned).collect::<Vec<_>>())
