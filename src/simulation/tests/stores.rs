@@ -299,6 +299,51 @@ fn paused_process_reads_the_topic_again_before_it_takes_a_table_for_a_new_one() 
     });
 }
 
+#[test]
+fn paused_process_whose_role_has_become_an_owner_reads_the_topic_again() {
+    let options = Options {
+        has_snapshot: false,
+        tables: 2,
+        listing: Listing::First,
+        replicas: 2,
+        ..WITH_TOPIC
+    };
+    check(options, &[Fault::NewTableList], async |run| {
+        run.start(1);
+        run.deliver(&[event("a")]).await;
+        run.list(Listing::Both);
+        seconds(30).await;
+        run.start(0);
+        seconds(30).await;
+        run.instance().status.request_pause(true);
+        seconds(1).await;
+        run.stop_replica(1).await;
+
+        run.start(1);
+        run.deliver(&[in_second_table("b")]).await;
+        run.stop_replica(1).await;
+
+        run.list(Listing::First);
+        run.start(1);
+        seconds(30).await;
+        run.commit(&[in_second_table("c")]).await;
+        seconds(30).await;
+        run.stop_replica(1).await;
+        let earlier_gaps = run.database.definite_gaps();
+
+        run.database.inject(Fault::NewOwner);
+        run.set_store_down(true);
+        run.list(Listing::Both);
+        run.instance().status.request_pause(false);
+        seconds(30).await;
+        run.set_store_down(false);
+        seconds(30).await;
+        run.start(1);
+        run.finish().await;
+        assert_eq!(run.database.definite_gaps(), earlier_gaps + 1);
+    });
+}
+
 /// The process has created the new slot, but has not stored its gap. The promoted server's statistics
 /// cannot tell that slot from one which a killed process has read.
 #[test]

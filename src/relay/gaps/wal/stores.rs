@@ -239,9 +239,10 @@ impl WalStore {
             return false;
         }
 
-        let (own, _) = self.parts(comments, self.slot());
+        let (current, formers) = self.parts(comments, self.slot());
+        let stored = merge(&current, &formers);
         let selection = selection_hash(config, &config.source.tables);
-        let known = own.gaps.known_tables();
+        let known = stored.gaps.known_tables();
         known.is_some_and(|known| known.has_other_selection(selection))
     }
 
