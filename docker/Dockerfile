@@ -5,7 +5,7 @@
 # outboxd writes only to standard output and standard error, so it can run with a read-only root
 # filesystem and no volume. All state is stored in the source database and in Kafka.
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY Cargo.toml Cargo.lock build.rs ./
 COPY .cargo .cargo

@@ -51,3 +51,7 @@ mod tls;
 pub mod token;
 pub mod translate;
 mod worker;
+
+// Only the microbenchmarks use it, but a dev-dependency cannot be optional.
+#[cfg(feature = "micro")]
+use criterion as _;

@@ -57,7 +57,7 @@ jobs:
     timeout-minutes: 120
     # Binaries built on a newer distribution would need a newer glibc than the packages declare.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --shm-size=2g
     steps:
       - uses: actions/checkout@v6

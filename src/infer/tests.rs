@@ -64,7 +64,7 @@ pub(super) fn survey(columns: &str, rows: &str) -> TableSurvey {
     };
     let value = |text: &str| match text.strip_prefix('@') {
         Some(hour) => Some(format!("2026-01-01 {hour}:00:00")),
-        None => Some(text.to_owned()).filter(|_| text != "-"),
+        None => (text != "-").then(|| text.to_owned()),
     };
     let row = |(index, text): (usize, &str)| {
         let values = text.split_whitespace().map(value);

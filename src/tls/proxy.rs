@@ -44,6 +44,7 @@ mod tests {
             ("ALL_PROXY=a:1;NO_PROXY=other,", ["a", "a"]),
             ("ALL_PROXY=a:1;NO_PROXY=other, r.example", ["", ""]),
             ("ALL_PROXY=a:1;no_proxy=example", ["", ""]),
+            ("ALL_PROXY=a:1;no_proxy=r.", ["", ""]),
             ("ALL_PROXY=a:1;no_proxy=*", ["", ""]),
             ("ALL_PROXY=socks5://a:1", ["", ""]),
         ] {

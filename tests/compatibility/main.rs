@@ -17,8 +17,14 @@
 #[macro_use]
 mod macros;
 
+// rustfmt would add trailing commas, which the macros do not accept.
+#[rustfmt::skip]
 mod release_120707b8;
+#[rustfmt::skip]
 mod release_395c426;
+#[rustfmt::skip]
 mod release_7ae5036b;
+#[rustfmt::skip]
 mod release_7c445c1;
+#[rustfmt::skip]
 mod release_b6aeb31;

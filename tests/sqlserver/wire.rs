@@ -306,10 +306,7 @@ impl<'m> Reader<'m> {
 }
 
 fn decode_utf16(bytes: &[u8]) -> String {
-    let units = bytes
-        .chunks_exact(2)
-        .map(|unit| u16::from_le_bytes([unit[0], unit[1]]));
-    String::from_utf16_lossy(&units.collect::<Vec<_>>())
+    String::from_utf16le_lossy(bytes)
 }
 
 fn parse_login(message: &[u8]) -> io::Result<Request> {

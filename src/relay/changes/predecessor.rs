@@ -133,7 +133,7 @@ async fn find_former_settings(
         if let Some(name) = text.as_deref().and_then(Name::parse) {
             let is_own = name == Name::of(settings) && former.offsets == settings.offsets;
             (former.name, former.topic_prefix) = (name.name, name.topic_prefix);
-            return Ok(Some(former).filter(|_| !is_own));
+            return Ok((!is_own).then_some(former));
         }
     }
     Ok(None)

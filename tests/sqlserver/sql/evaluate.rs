@@ -69,9 +69,9 @@ impl Batch<'_> {
                 }
             }
             Expr::Case(operands) => {
-                for branch in operands.chunks_exact(2) {
-                    if self.test(&branch[0], scope)? == Some(true) {
-                        return self.evaluate(&branch[1], scope);
+                for [condition, result] in operands.as_chunks().0 {
+                    if self.test(condition, scope)? == Some(true) {
+                        return self.evaluate(result, scope);
                     }
                 }
                 self.evaluate(operands.last().unwrap(), scope)?

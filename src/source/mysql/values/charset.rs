@@ -47,6 +47,7 @@ pub(in crate::source::mysql) enum Charset {
 
 /// The character sets, each with the most bytes that a character takes, and its collation IDs.
 #[rustfmt::skip]
+#[expect(clippy::single_range_in_vec_init, reason = "these are lists of ranges")]
 const CHARSETS: &[(&str, u8, &[RangeInclusive<u64>])] = &[
     ("utf8mb4", 4, &[45..=46, 224..=247, 255..=323]),
     ("utf8mb3", 3, &[33..=33, 76..=76, 83..=83, 192..=215, 223..=223]),
