@@ -12,20 +12,20 @@ PROMETHEUS_OPERATOR_VERSION=0.85.0
 KUBERNETES_VALIDATE_VERSION=1.37.0
 AZURE_APPCONTAINERS_VERSION=5.1.0
 # What checks the Python of dev/ and tests/.
-RUFF_VERSION=0.17.7
-MYPY_VERSION=2.4.1
+RUFF_VERSION=0.17.9
+MYPY_VERSION=2.5.0
 # Microsoft's client for Service Bus in Python.
 AZURE_SERVICEBUS_VERSION=7.15.0
 # Microsoft's client for Cosmos DB in Python, and the server of its imitation.
-AZURE_COSMOS_VERSION=4.17.1
+AZURE_COSMOS_VERSION=4.17.2
 AIOHTTP_VERSION=3.14.5
 # Microsoft's T-SQL parsers are part of mssql-cli. The other packages run .NET code from Python.
-TSQL_PACKAGES=(mssql-cli==1.0.0 dotnetcore2==3.1.23 pythonnet==3.2.1 clr-loader==0.3.1 cffi==2.1.1 pycparser==3.12)
+TSQL_PACKAGES=(mssql-cli==1.0.0 dotnetcore2==3.1.23 pythonnet==3.2.1 clr-loader==0.3.1 cffi==2.1.1 pycparser==3.13)
 ARTEMIS_VERSION=2.40.0
 # Apicurio Registry and its Avro converter. Maven Central has no executable build of version 3.
 APICURIO_VERSION=2.6.13.Final
 # Confluent's Python client, whose deserializer reads outboxd's Avro records.
-CONFLUENT_KAFKA_VERSION=2.16.1
+CONFLUENT_KAFKA_VERSION=2.16.2
 # A client for Kafka Connect's REST API.
 KAFKA_CONNECT_PY_VERSION=1.0.0
 # The Python client that reads what outboxd has sent to RabbitMQ.
@@ -36,7 +36,7 @@ PSYCOPG_VERSION=2.9.13
 # The libraries that the code in docs/develop uses. Those of Go and .NET are listed in tests/snippets.
 SPRING_PACKAGES=(org.springframework.boot:spring-boot-starter-{jdbc,jackson}:4.2.0 org.postgresql:postgresql:42.7.15)
 NODE_PG_VERSION=8.23.1
-DJANGO_PACKAGES=(django==5.2.20 'psycopg[binary]==3.3.9' pytest==9.2.0 pytest-django==4.14.0 "confluent-kafka==$CONFLUENT_KAFKA_VERSION")
+DJANGO_PACKAGES=(django==6.1.4 'psycopg[binary]==3.3.11' pytest==9.2.0 pytest-django==4.14.0 "confluent-kafka==$CONFLUENT_KAFKA_VERSION")
 # The outbox libraries of dev/check-libraries. Watermill's modules are listed in tests/libraries.
 EVENTUATE_PACKAGES=(org.springframework.boot:spring-boot-starter-jdbc:3.4.5 org.slf4j:slf4j-api:2.0.17 org.postgresql:postgresql:42.7.15
   io.eventuate.tram.core:eventuate-tram-spring-{jdbc-kafka,flyway}:0.36.0.RELEASE)
@@ -162,7 +162,7 @@ kafka_classes() {
   [[ ! -e "$archive" ]] || echo "-XX:SharedArchiveFile=$archive"
 }
 
-# minimum_rust: the oldest release that Cargo.toml promises, such as 1.91.0.
+# minimum_rust: the oldest release that Cargo.toml promises, such as 1.100.0.
 minimum_rust() { sed -n 's/^rust-version = "\(.*\)"/\1.0/p' "$DEV/../Cargo.toml" | cut -d . -f 1-3; }
 
 # The major version of the compiler's LLVM. Coverage data can be read only by tools of that version.

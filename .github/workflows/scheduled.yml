@@ -18,9 +18,10 @@ jobs:
         part: [versions, mysql, kafka, seeds, on-request, roles, stalls, upgrade, demos, snippets, libraries, lint, deny, minimum-rust]
     runs-on: ubuntu-24.04
     timeout-minutes: 300
-    # The environment of ci.yml, which gives the reasons.
+    # The environment of ci.yml, which gives the reasons. Debian 12's Python is too old for Django, and its Go
+    # cannot download a newer toolchain.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-${{ (matrix.part == 'snippets' || matrix.part == 'libraries') && 'trixie' || 'bookworm' }}
       options: --init --shm-size=2g
     steps:
       - uses: actions/checkout@v6
