@@ -2,11 +2,12 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use fancy_regex::Regex;
 use serde_json::{Map, Value, json};
 
 use crate::cli::block_on;
@@ -25,8 +26,10 @@ const MAX_SHOWN_BYTES: usize = 4096;
 /// Escapes the characters that a terminal would obey or hide, so that the text prints on one line.
 /// Backslashes and quotes stay, and the escapes are those of JSON, so a JSON string keeps its meaning.
 pub(in crate::cli) fn escape_line(text: &str) -> String {
-    // After a letter, `escape_debug` leaves a combining mark alone.
-    let is_hidden = |character| format!("a{character}").escape_debug().count() > 2;
+    // Unicode's categories "other" and "separator". `escape_debug` would also escape combining marks.
+    static HIDDEN: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"[\p{C}\p{Z}]").expect("the pattern is valid"));
+    let is_hidden = |character: char| HIDDEN.is_match(&character.to_string()).unwrap_or(true);
 
     let mut line = String::with_capacity(text.len());
     for character in text.chars() {
