@@ -295,6 +295,7 @@ impl Converter {
                 let style = json::JsonStyle {
                     decimal,
                     replace_nulls,
+                    has_schemas: schemas,
                 };
                 if schemas {
                     json::push_envelope_start(out, schema, style);
@@ -356,12 +357,13 @@ impl Converter {
     fn json_style(&self, schema: &Schema) -> Option<json::JsonStyle> {
         match self {
             &Self::Json {
+                schemas,
                 decimal,
                 replace_nulls,
-                ..
             } => Some(json::JsonStyle {
                 decimal,
                 replace_nulls,
+                has_schemas: schemas,
             }),
             Self::BinaryData { delegate } if schema.kind != Kind::Bytes => {
                 delegate.as_ref()?.json_style(schema)

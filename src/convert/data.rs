@@ -27,6 +27,9 @@ pub enum Data {
     Map(Vec<(String, Data)>),
     /// The values of a struct, one per schema field, in field order.
     Struct(Vec<Data>),
+    /// The JSON of an expanded value that no other variant keeps as it is. Its schema is a double
+    /// if it is a number in that range, and otherwise a string.
+    Json(String),
 }
 
 impl Data {
@@ -62,6 +65,7 @@ impl std::fmt::Debug for Data {
             Self::Float64(_) => "Float64".into(),
             Self::Decimal(_) => "Decimal".into(),
             Self::Text(text) => format!("Text({} bytes)", text.len()).into(),
+            Self::Json(json) => format!("Json({} bytes)", json.len()).into(),
             Self::Bytes(bytes) => format!("Bytes({} bytes)", bytes.len()).into(),
             Self::Array(items) => format!("Array({items:?})").into(),
             Self::Map(entries) => format!("Map({} entries)", entries.len()).into(),

@@ -128,6 +128,7 @@ impl Encoder {
                 let style = JsonStyle {
                     decimal,
                     replace_nulls,
+                    has_schemas: schemas,
                 };
                 let schema = column.schema();
                 let mut null = Vec::new();

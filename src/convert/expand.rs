@@ -1,10 +1,10 @@
 //! Expansion of JSON payloads into Kafka Connect structs.
 //!
-//! Implements `table.expand.json.payload` like Debezium's `JsonSchemaData`, in time that is linear in
-//! the payload and its expanded form:
+//! Implements `table.expand.json.payload` like Debezium 3.8, except where that changes a value. The
+//! time is linear in the payload and its expanded form:
 //!
 //! 1. `document` finds the values in the text, and `names` numbers the members' names.
-//! 2. `shape` infers the types.
+//! 2. `shape` infers the types, and notes the values that none fits.
 //! 3. `walk` passes the values to an output in the order of their fields. `json` and Avro's encoder
 //!    write a record's bytes from that, and `tree` builds a value for transforms and other converters.
 //!
@@ -20,14 +20,14 @@ mod table;
 mod tree;
 mod walk;
 
-use super::{Data, FieldNames, Schema};
-use document::{Document, ROOT, Written};
+use super::{Converter, Data, FieldNames, Kind, Schema};
+use document::Document;
 pub(crate) use json::JsonWriter;
 use limit::PayloadLimit;
 pub(crate) use limit::{ExpansionLimit, OversizedPayload};
 use names::Names;
-pub(super) use number::JsonNumber;
-use shape::Shapes;
+pub(super) use number::{JsonNumber, is_short};
+use shape::{ROOT_SHAPE, ShapeKind, Shapes};
 pub(super) use walk::Output;
 
 /// Options for JSON expansion. [`Default`] returns Debezium's defaults.
@@ -76,8 +76,8 @@ pub enum ExpansionError {
     /// The payload is an array. Debezium's documentation specifies that arrays are not expanded.
     #[error("expected a JSON object, found an array")]
     TopLevelArray,
-    /// An integer does not fit in 64 bits.
-    #[error("an integer does not fit in 64 bits")]
+    /// A number is beyond the range of a 64-bit integer or, with an exponent or a fraction, a double.
+    #[error("a number does not fit in 64 bits")]
     HugeInteger,
     /// The elements of an array have no common schema.
     #[error("an array has elements of mixed or unknown types")]
@@ -96,7 +96,7 @@ pub(crate) enum ExpansionFailure {
     Oversized(OversizedPayload),
 }
 
-/// A JSON object with its inferred types. Whether its values fit them shows when they are walked.
+/// A JSON document with its inferred types.
 pub(crate) struct Expanded<'t> {
     document: Document<'t>,
     names: Names,
@@ -114,38 +114,34 @@ impl Expansion {
     /// Expands a JSON object into a schema and a value.
     ///
     /// # Errors
-    /// Returns an error if the text cannot be expanded, including input that would crash Debezium's
-    /// task. In every case, the payload is sent as a string instead.
+    /// Returns an error if the text is not an object that a schema fits.
     pub fn expand(&self, text: &str) -> Result<(Schema, Data), ExpansionError> {
-        self.expand_without_limit(Some(ROOT_SCHEMA_NAME), text)
-    }
-
-    /// Expands the content of a logical decoding message, whose members are the fields of an event
-    /// (`DecodeLogicalDecodingMessageContent`). Invalid UTF-8 is replaced, as in Java.
-    ///
-    /// # Errors
-    /// Returns an error if the content cannot be expanded. Debezium's task fails in this case.
-    pub fn decode(&self, content: &[u8]) -> Result<(Schema, Data), ExpansionError> {
-        self.expand_without_limit(None, &String::from_utf8_lossy(content))
-    }
-
-    fn expand_without_limit(
-        self,
-        name: Option<&str>,
-        text: &str,
-    ) -> Result<(Schema, Data), ExpansionError> {
         let expanded = self.read(text, ExpansionLimit::for_records(Some(usize::MAX)));
-        let tree = expanded.and_then(|expanded| expanded.to_tree(name));
+        let tree = expanded.and_then(|expanded| Ok(expanded.to_tree(Some(ROOT_SCHEMA_NAME))?));
         tree.map_err(|failure| match failure {
             ExpansionFailure::Unsuitable(reason) => reason,
             ExpansionFailure::Oversized(_) => ExpansionError::NoJson,
         })
     }
 
-    /// Parses a JSON object and infers its types. Input after the object is ignored.
+    /// Like [`Self::read`], but accepts any valid JSON unless the converter needs a schema.
+    pub(crate) fn read_for(
+        self,
+        needs_schema: bool,
+        text: &str,
+        limit: ExpansionLimit,
+    ) -> Result<Expanded<'_>, ExpansionFailure> {
+        if needs_schema {
+            self.read(text, limit)
+        } else {
+            self.read_any(text, limit)
+        }
+    }
+
+    /// Parses a JSON object and infers its schema.
     ///
     /// # Errors
-    /// Fails if the text cannot be expanded, or is longer than `limit` allows.
+    /// Fails if the text is not an object that a schema fits, or is longer than `limit` allows.
     pub(crate) fn read(
         self,
         text: &str,
@@ -154,21 +150,67 @@ impl Expansion {
         if !text.starts_with(['{', '[']) {
             return Err(ExpansionError::NoStructure.into());
         }
+
+        let expanded = self.read_any(text, limit)?;
+        match expanded.shapes.find_misfit(ROOT_SHAPE, &expanded.names) {
+            Some(reason) => Err(reason.into()),
+            None => Ok(expanded),
+        }
+    }
+
+    /// Parses the content of a logical decoding message, whose members are the fields of an event
+    /// (`DecodeLogicalDecodingMessageContent`). If the converter needs a schema, a field that none
+    /// fits becomes text as a whole, like a payload in a column.
+    ///
+    /// # Errors
+    /// Fails if the text is not a JSON object, or is longer than `limit` allows.
+    pub(crate) fn read_message(
+        self,
+        needs_schema: bool,
+        text: &str,
+        limit: ExpansionLimit,
+    ) -> Result<Expanded<'_>, ExpansionFailure> {
+        if !text.trim_ascii_start().starts_with(['{', '[']) {
+            return Err(ExpansionError::NoStructure.into());
+        }
+
+        let mut expanded = self.read_any(text, limit)?;
+        let Expanded { shapes, names, .. } = &mut expanded;
+        if let ShapeKind::Untyped(reason) = shapes.get(ROOT_SHAPE).kind {
+            return Err(reason.into());
+        }
+
+        if needs_schema {
+            let find_misfit = |field| Some((field, shapes.find_misfit(field, names)?));
+            let misfits = Vec::from_iter(shapes.fields(ROOT_SHAPE).filter_map(find_misfit));
+            for (field, reason) in misfits {
+                shapes.set_untyped(field, reason);
+            }
+        }
+        Ok(expanded)
+    }
+
+    fn read_any(self, text: &str, limit: ExpansionLimit) -> Result<Expanded<'_>, ExpansionFailure> {
         limit.check(text.as_bytes())?;
 
         let mut names = Names::new();
         let document = Document::parse(text, &mut names)?;
-        if !matches!(document.value(ROOT), Written::Object) {
-            return Err(ExpansionError::TopLevelArray.into());
-        }
-
-        let shapes = Shapes::infer(self, &document, &mut names)?;
+        let shapes = Shapes::infer(self, &document, &mut names);
         Ok(Expanded {
             document,
             names,
             shapes,
             limit: limit.for_payload(text.len()),
         })
+    }
+}
+
+impl Converter {
+    /// Returns whether the converter writes an expanded payload only if a schema fits it. All do,
+    /// except for JsonConverter without schemas.
+    pub(crate) fn needs_payload_schema(&self) -> bool {
+        let style = self.json_style(&Schema::optional(Kind::String));
+        style.is_none_or(|style| style.has_schemas)
     }
 }
 

@@ -17,6 +17,8 @@ pub(super) struct JsonStyle {
     pub(super) decimal: DecimalFormat,
     /// `replace.null.with.default`.
     pub(super) replace_nulls: bool,
+    /// `schemas.enable`.
+    pub(super) has_schemas: bool,
 }
 
 /// Returns the prefix that precedes the value when schemas are enabled
@@ -121,6 +123,8 @@ pub(super) fn push_data(
         (_, Data::Float64(value)) => push_float(out, &java_float::format_double(*value)),
         (_, Data::Decimal(value)) => push_decimal(out, value, style.decimal),
         (_, Data::Text(text)) => push_string(out, text),
+        (Kind::String, Data::Json(json)) if style.has_schemas => push_string(out, json),
+        (_, Data::Json(json)) => out.extend_from_slice(json.as_bytes()),
         (_, Data::Bytes(bytes)) => push_bytes(out, bytes),
         (Kind::Array(element), Data::Array(items)) => {
             out.push(b'[');
@@ -326,6 +330,7 @@ mod tests {
         let style = JsonStyle {
             decimal: DecimalFormat::Base64,
             replace_nulls: true,
+            has_schemas: true,
         };
         let envelope_start =
             |schema| String::from_utf8(super::envelope_start(schema, style)).unwrap();

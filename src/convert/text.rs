@@ -79,6 +79,7 @@ fn push_scalar(out: &mut String, data: &Data) {
         Data::Integer(value) => out.push_str(&value.to_string()),
         Data::Float32(value) => out.push_str(&java_float::format_float(*value)),
         Data::Float64(value) => out.push_str(&java_float::format_double(*value)),
+        Data::Json(json) => out.push_str(json),
         // Unreachable: the other variants are not scalars, and values conform to their schemas.
         _ => {}
     }

@@ -11,7 +11,8 @@ use super::payload::{TranslationState, is_blank, warn_expansion_failed};
 use super::problem::{EventProblem, TranslationFailure};
 use crate::convert::avro::Input;
 use crate::convert::{
-    Data, Expansion, ExpansionFailure, ExpansionLimit, FieldNames, Kind, OversizedPayload, Schema,
+    Converter, Data, Expansion, ExpansionFailure, ExpansionLimit, FieldNames, Kind,
+    OversizedPayload, Schema,
 };
 use crate::model::{JsonPath, Outbox, SchemaMetadata, TopicName};
 use crate::router::{ConnectRecord, Part, RecordHeader, RouterSettings};
@@ -40,7 +41,7 @@ pub(super) struct EventField<'e> {
 }
 
 /// The router's key and value, each with its form as the application wrote it. A schema that is selected
-/// from a registry is filled from the latter, because expansion drops nulls and rounds numbers.
+/// from a registry is filled from the latter, because expansion drops nulls and empty arrays.
 pub(super) struct WrittenParts {
     key: Option<(Part, Input)>,
     value: Option<(Part, Input)>,
@@ -51,6 +52,8 @@ pub(super) struct EventRouter {
     has_envelope: bool,
     expansion: Option<Expansion>,
     limit: ExpansionLimit,
+    /// Whether a payload that no schema fits stays a string.
+    needs_schema: bool,
     /// The last value's schema. An equal one is replaced by it, so that later caches recognise it.
     last_schema: Option<Arc<Schema>>,
 }
@@ -60,12 +63,14 @@ impl EventRouter {
         settings: &RouterSettings,
         expansion: Option<Expansion>,
         limit: ExpansionLimit,
+        value_converter: &Converter,
     ) -> Self {
         Self {
             tombstone_on_empty: settings.tombstone_on_empty,
             has_envelope: settings.has_envelope(),
             expansion,
             limit,
+            needs_schema: value_converter.needs_payload_schema(),
             last_schema: None,
         }
     }
@@ -124,8 +129,8 @@ impl EventRouter {
         let EventField { name, part } = &mut event.payload;
         match (&self.expansion, &part.data) {
             (Some(expansion), Data::Text(text)) => {
-                let expanded = expansion.read(text, self.limit);
-                let tree = expanded.and_then(|expanded| expanded.to_tree(Some(*name)));
+                let expanded = expansion.read_for(self.needs_schema, text, self.limit);
+                let tree = expanded.and_then(|expanded| Ok(expanded.to_tree(Some(*name))?));
                 match tree {
                     Ok((schema, data)) => *part = Part::new(schema, data),
                     Err(ExpansionFailure::Unsuitable(reason)) => {

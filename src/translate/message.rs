@@ -45,6 +45,8 @@ struct MessageFields {
     /// Decodes the message content into the event's fields.
     decoder: Expansion,
     limit: ExpansionLimit,
+    /// Whether a field that no schema fits becomes a string.
+    needs_schema: bool,
     router: router::RouterSettings,
 }
 
@@ -64,9 +66,15 @@ impl MessageOutbox {
             fields: MessageFields {
                 decoder: config.decoder,
                 limit: config.expansion_limit,
+                needs_schema: config.converters.value.needs_payload_schema(),
                 router: config.router.clone(),
             },
-            router: EventRouter::new(&config.router, config.expansion, config.expansion_limit),
+            router: EventRouter::new(
+                &config.router,
+                config.expansion,
+                config.expansion_limit,
+                &config.converters.value,
+            ),
             pipeline: Pipeline::new(TransformChain::clone(&config.chain), &config.converters),
         })
     }
@@ -283,8 +291,10 @@ impl MessageFields {
     /// Decodes the message's content, which must be a JSON object.
     fn decode(&self, message: &EventMessage<'_>) -> Result<DecodedEvent, TranslationFailure> {
         let text = String::from_utf8_lossy(message.content);
-        let expanded = self.decoder.read(&text, self.limit);
-        let (schema, data) = match expanded.and_then(|expanded| expanded.to_tree(None)) {
+        let expanded = self
+            .decoder
+            .read_message(self.needs_schema, &text, self.limit);
+        let (schema, data) = match expanded.and_then(|expanded| Ok(expanded.to_tree(None)?)) {
             Ok(tree) => tree,
             Err(ExpansionFailure::Unsuitable(reason)) => {
                 return Err(MessageProblem::NoEvent(reason).into());

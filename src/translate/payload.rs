@@ -38,6 +38,8 @@ struct PayloadProcessing {
     tombstone_on_empty: bool,
     expansion: Option<Expansion>,
     expansion_limit: ExpansionLimit,
+    /// Whether a payload that no schema fits is sent as a string.
+    needs_schema: bool,
     /// Present if an expanded payload can be written without building its value.
     json: Option<JsonWriter>,
     envelope: Option<Envelope>,
@@ -105,6 +107,7 @@ impl PayloadEncoder {
             tombstone_on_empty,
             expansion,
             expansion_limit,
+            needs_schema: converter.needs_payload_schema(),
             json: JsonWriter::new(converter),
             envelope,
         });
@@ -174,6 +177,7 @@ impl AvroPayload {
                 tombstone_on_empty: options.tombstone_on_empty,
                 expansion,
                 expansion_limit: options.expansion_limit,
+                needs_schema: true,
                 json: None,
                 envelope: options.envelope,
             },
@@ -262,21 +266,18 @@ impl PayloadProcessing {
             return Ok(None);
         }
 
-        let start = arena.len();
-        let written = (expansion.read(text, self.expansion_limit))
-            .map_err(WriteFailure::from)
-            .and_then(|expanded| self.convert(&expanded, input, &mut state.names, arena));
-
-        match written {
-            Ok(()) => Ok(Some(Piece::Arena(start..arena.len()))),
-            Err(WriteFailure::Event(problem)) => Err(problem.into()),
-            Err(WriteFailure::Expansion(ExpansionFailure::Oversized(error))) => Err(error.into()),
-            Err(WriteFailure::Expansion(ExpansionFailure::Unsuitable(reason))) => {
-                arena.truncate(start);
+        let expanded = match expansion.read_for(self.needs_schema, text, self.expansion_limit) {
+            Ok(expanded) => expanded,
+            Err(ExpansionFailure::Oversized(error)) => return Err(error.into()),
+            Err(ExpansionFailure::Unsuitable(reason)) => {
                 warn_expansion_failed(outbox, &reason, &mut state.expansion_warnings);
-                Ok(None)
+                return Ok(None);
             }
-        }
+        };
+
+        let start = arena.len();
+        self.convert(&expanded, input, &mut state.names, arena)?;
+        Ok(Some(Piece::Arena(start..arena.len())))
     }
 
     /// Appends an expanded payload, in its envelope if there is one.
@@ -286,7 +287,7 @@ impl PayloadProcessing {
         input: &PayloadInput<'_, '_, '_>,
         names: &mut EnvelopeNames,
         arena: &mut Vec<u8>,
-    ) -> Result<(), WriteFailure> {
+    ) -> Result<(), TranslationFailure> {
         let Some(json) = self.json else {
             let (schema, data) = self.wrap(input, expanded.to_tree(Some(&self.name))?, names)?;
             write(&self.converter, (&schema, &data), arena)?;
@@ -297,7 +298,7 @@ impl PayloadProcessing {
         let (schema, data) = self.wrap(input, placeholder, names)?;
         let envelope = self.envelope.is_some().then_some(&data);
         let converted = json.write(expanded, &schema, envelope, arena)?;
-        Ok(converted.map_err(EventProblem::from)?)
+        Ok(converted?)
     }
 
     /// Puts a payload into its envelope, if there is one.
@@ -355,24 +356,6 @@ impl PayloadProcessing {
         Ok(is_blank(text)
             || may_be_bytea
                 && matches!(self.column.read(text)?, Data::Text(text) if text.is_empty()))
-    }
-}
-
-/// The reason that an expanded payload was not written.
-enum WriteFailure {
-    Expansion(ExpansionFailure),
-    Event(EventProblem),
-}
-
-impl From<ExpansionFailure> for WriteFailure {
-    fn from(failure: ExpansionFailure) -> Self {
-        Self::Expansion(failure)
-    }
-}
-
-impl From<EventProblem> for WriteFailure {
-    fn from(problem: EventProblem) -> Self {
-        Self::Event(problem)
     }
 }
 

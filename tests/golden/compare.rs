@@ -79,6 +79,48 @@ pub fn differences() -> BTreeMap<String, Difference> {
         .collect()
 }
 
+/// Changes a recording from `avro/` into what outboxd sends, if `avro-differences.json` lists it.
+pub fn apply_avro_differences(recording: &mut Value) {
+    /// The length of the magic byte and the schema ID.
+    const FRAME_BYTES: usize = 5;
+
+    let differences: Value = serde_json::from_str(include_str!("avro-differences.json")).unwrap();
+    let Some(difference) = differences.get(recording["name"].as_str().unwrap()) else {
+        return;
+    };
+
+    let mut records = recording["records"].as_array().unwrap().clone();
+    if difference["is_refused"] == true {
+        recording["outcome"] = "task_failed".into();
+        records.clear();
+    }
+    for value in difference["values"].as_array().into_iter().flatten() {
+        let index = |name: &str| usize::try_from(value[name].as_u64().unwrap()).unwrap();
+        let model = records[index("schema_of_record")].clone();
+
+        let mut bytes = STANDARD.decode(model["value"].as_str().unwrap()).unwrap();
+        bytes.truncate(FRAME_BYTES);
+        bytes.extend(value["body"].as_str().unwrap().as_bytes());
+
+        let record = &mut records[index("record")];
+        record["value"] = STANDARD.encode(bytes).into();
+        record["value_schema"] = model["value_schema"].clone();
+    }
+
+    // A schema that no record has is never registered.
+    let is_used = |schema: &Value| {
+        let mut parts =
+            (records.iter()).flat_map(|record| [&record["key_schema"], &record["value_schema"]]);
+        parts.any(|part| part["text"] == *schema)
+    };
+    let subjects = recording["subjects"].as_object_mut().unwrap();
+    subjects.retain(|_, versions| {
+        versions.as_array_mut().unwrap().retain(is_used);
+        versions.get(0).is_some()
+    });
+    recording["records"] = records.into();
+}
+
 impl Difference {
     pub fn expected(&self) -> Expected {
         Expected::from_recording(&self.entry)

@@ -135,7 +135,7 @@ fn record_differences(config: &Settings) -> impl Iterator<Item = String> {
         ),
         (
             config.expansion.is_some(),
-            "A payload that Debezium fails to expand (a top-level array, an integer wider than 64 bits, objects with incompatible schemas) is sent as text, with a warning.",
+            "Expanded JSON keeps the values that Debezium drops or rounds, and without schemas, valid JSON is never sent as a string. In Avro, a number that a double would round is a poison event.",
         ),
         (
             has_placement(Place::Envelope),

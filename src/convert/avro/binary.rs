@@ -1,5 +1,6 @@
 //! Avro's binary encoding.
 
+use super::number::parse_float;
 use super::{AvroError, Flavour};
 use crate::convert::{ConvertError, Data, Kind, Schema};
 
@@ -114,7 +115,11 @@ impl Layout {
             (_, Data::Integer(value)) => push_long(out, *value),
             (_, Data::Float32(value)) => out.extend_from_slice(&value.to_le_bytes()),
             (_, Data::Float64(value)) => out.extend_from_slice(&value.to_le_bytes()),
-            (_, Data::Text(text)) => push_bytes(out, text.as_bytes()),
+            (Kind::Float64, Data::Json(number)) => {
+                let value: f64 = parse_float(number).ok_or(AvroError::RoundedNumber)?;
+                out.extend_from_slice(&value.to_le_bytes());
+            }
+            (_, Data::Text(text) | Data::Json(text)) => push_bytes(out, text.as_bytes()),
             (_, Data::Bytes(bytes)) => self.push_bytes(out, bytes),
             (_, Data::Decimal(value)) => self.push_bytes(out, &value.unscaled.to_signed_bytes_be()),
             (Kind::Array(element), Data::Array(items)) => {

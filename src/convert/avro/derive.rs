@@ -311,7 +311,7 @@ fn push_default(out: &mut Vec<u8>, schema: &Schema, data: &Data) {
         (_, Data::Integer(value)) => out.extend_from_slice(value.to_string().as_bytes()),
         (_, Data::Float32(value)) => json::push_float(out, &java_float::format_float(*value)),
         (_, Data::Float64(value)) => json::push_float(out, &java_float::format_double(*value)),
-        (_, Data::Text(text)) => push_string(out, text),
+        (_, Data::Text(text) | Data::Json(text)) => push_string(out, text),
         (_, Data::Bytes(bytes)) => push_bytes(out, bytes),
         (_, Data::Decimal(value)) => push_bytes(out, &value.unscaled.to_signed_bytes_be()),
         (Kind::Map(_, values), Data::Map(entries)) => {

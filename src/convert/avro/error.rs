@@ -29,9 +29,14 @@ pub(crate) enum AvroError {
     #[error(
         "the name of a column or JSON member is not valid in Avro, which allows letters, digits and underscores; set \
          scrub.invalid.names=true for Confluent's converter, or field.name.adjustment.mode=avro: the \
-         connector's for a column, or the event router's for a member, which is then sent as null"
+         connector's for a column, or the event router's for a member"
     )]
     MemberName,
+    #[error(
+        "a number in the payload has more digits than a double keeps, which is its type in a derived Avro \
+         schema; register a schema that gives it a decimal field, and have the converter use the latest version"
+    )]
+    RoundedNumber,
     #[error("two fields or two different objects have the same name in Avro; rename one of them")]
     DuplicateName,
     #[error("the registry's schema is not valid Avro: {0}")]
@@ -61,6 +66,7 @@ impl AvroError {
             | Self::Oversized(_)
             | Self::RecordName(_)
             | Self::MemberName
+            | Self::RoundedNumber
             | Self::DuplicateName
             | Self::Incompatible { .. }
             | Self::Mismatch { .. }

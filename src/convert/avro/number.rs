@@ -5,6 +5,8 @@ use std::str::FromStr;
 
 use num_bigint::BigInt;
 
+use crate::convert::expand::is_short;
+
 /// The limit on a decimal's digits, which a short exponent could otherwise make huge.
 const MAX_DIGITS: usize = 20_000;
 const MAX_LONG_DIGITS: usize = 19;
@@ -76,6 +78,11 @@ impl fmt::Display for Number {
             _ => write!(f, "{sign}{digits}e{}", self.exponent),
         }
     }
+}
+
+/// Returns whether the double that is nearest to a number preserves all of its digits.
+pub(super) fn fits_double(text: &str) -> bool {
+    is_short(text) || parse_float::<f64>(text).is_some()
 }
 
 /// Returns the float that is nearest to a number, provided that it preserves all of its digits.

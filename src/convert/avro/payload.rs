@@ -239,18 +239,16 @@ impl Expander<'_, '_> {
         let is_new_shape = is_regular && cached.is_none();
         out.truncate(start);
 
-        let mut output = AvroOutput::new(out, self.format.layout);
-        let written = self.expansion.read(self.text, limit).and_then(|expanded| {
-            let schema = expanded.to_schema(&self.format.column_name)?;
-            expanded.write_to(&mut output)?;
-            Ok(schema)
-        });
-        let payload = match written {
-            Ok(schema) => schema,
-            // The schema is returned only if all values are suitable, so nothing has been appended.
+        let expanded = match self.expansion.read(self.text, limit) {
+            Ok(expanded) => expanded,
             Err(ExpansionFailure::Unsuitable(reason)) => return Ok(Err(reason)),
             Err(ExpansionFailure::Oversized(error)) => return Err(AvroError::Oversized(error)),
         };
+        let payload = expanded.to_schema(&self.format.column_name);
+        let payload = payload.map_err(AvroError::Oversized)?;
+
+        let mut output = AvroOutput::new(out, self.format.layout);
+        (expanded.write_to(&mut output)).map_err(AvroError::Oversized)?;
         output.finish()?;
 
         start_key(self.key, self.identity.version, SCHEMA_KEY);

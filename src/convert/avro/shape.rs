@@ -10,6 +10,7 @@ use std::ops::Range;
 use super::binary::{
     END_OF_BLOCKS, FIRST_BRANCH, SECOND_BRANCH, insert_length, push_bytes, push_long,
 };
+use super::number::fits_double;
 use crate::convert::expand::JsonNumber;
 use crate::convert::{EmptyArrays, Expansion, NullMembers};
 
@@ -41,10 +42,11 @@ pub(super) fn has_regular_names(text: &str, members: &Members, expansion: Expans
 }
 
 impl<'s> Scan<'s> {
-    /// Appends the fields of the object with which the text starts. Later input is ignored.
+    /// Appends the fields of the object of which the text consists.
     pub(super) fn scan(mut self) -> Option<()> {
         self.text.starts_with('{').then_some(())?;
-        self.scan_object(0)
+        self.scan_object(0)?;
+        self.peek().is_none().then_some(())
     }
 
     fn scan_object(&mut self, depth: usize) -> Option<()> {
@@ -211,7 +213,9 @@ impl<'s> Scan<'s> {
             self.accept_any(b"+-");
             self.take_digits()?;
         }
-        match JsonNumber::parse(self.text.get(start..self.offset)?).ok()? {
+
+        let written = self.text.get(start..self.offset)?;
+        match JsonNumber::parse(written).ok()? {
             JsonNumber::Int32(number) => {
                 self.shape.push(b'i');
                 push_long(self.body, number);
@@ -221,6 +225,7 @@ impl<'s> Scan<'s> {
                 push_long(self.body, number);
             }
             JsonNumber::Float64(number) => {
+                fits_double(written).then_some(())?;
                 self.shape.push(b'd');
                 self.body.extend_from_slice(&number.to_le_bytes());
             }

@@ -82,7 +82,7 @@ fn digest_content(text: &str, depth: usize, visit: &mut dyn FnMut(Node<'_>)) -> 
 }
 
 /// Returns a number's sign, significant digits and exponent, without rounding it.
-fn normalise_number(text: &str) -> Option<(bool, String, i64)> {
+pub(in crate::convert) fn normalise_number(text: &str) -> Option<(bool, String, i64)> {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     let digits = format!("{}{fraction}", whole.trim_start_matches('-'));

@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::iter::successors;
 
+use serde::de::IgnoredAny;
+
 use super::ExpansionError;
 use super::names::{NameId, NameMap, Names};
 use super::table::{NONE, Table, count_step};
@@ -18,6 +20,8 @@ pub(super) const ROOT: ValueId = 0;
 pub(super) struct Document<'t> {
     text: &'t str,
     tokens: Table<Token>,
+    /// Whether a string has an escape for half of a surrogate pair, which JSON allows.
+    has_lone_surrogate: bool,
 }
 
 /// Two numbers, whose meaning depends on what the token stands for.
@@ -45,12 +49,13 @@ pub(super) enum Written<'t> {
 }
 
 impl<'t> Document<'t> {
-    /// Reads the first value of `text`, and adds its members' names to `names`.
+    /// Reads the one value of `text`, and adds its members' names to `names`.
     pub(super) fn parse(text: &'t str, names: &mut Names) -> Result<Self, ExpansionError> {
         let mut parser = Parser {
             document: Self {
                 text,
                 tokens: Table::new(),
+                has_lone_surrogate: false,
             },
             offset: 0,
             names,
@@ -58,7 +63,7 @@ impl<'t> Document<'t> {
         };
         parser.read_value(0).ok_or(ExpansionError::NoJson)?;
 
-        if text.get(parser.offset..).is_some_and(is_too_deep) {
+        if parser.peek().is_some() {
             return Err(ExpansionError::NoJson);
         }
         Ok(parser.document)
@@ -80,6 +85,11 @@ impl<'t> Document<'t> {
             Some(b'f') => Written::Boolean(false),
             _ => Written::Number(text()),
         }
+    }
+
+    /// Returns whether one of the document's strings, as it is written, stands for Unicode text.
+    pub(super) fn is_unicode(&self, written: &str) -> bool {
+        !self.has_lone_surrogate || unquote(written).is_some()
     }
 
     pub(super) fn elements(&self, array: ValueId) -> impl Iterator<Item = ValueId> {
@@ -141,7 +151,7 @@ impl<'t> Parser<'t, '_> {
             b'{' | b'[' if depth == MAX_DEPTH => return None,
             b'{' => return self.read_object(id, depth + 1),
             b'[' => return self.read_array(id, depth + 1),
-            b'"' => self.read_string().map(drop)?,
+            b'"' => self.read_string_value()?,
             b'n' => self.read_word("null")?,
             b't' => self.read_word("true")?,
             b'f' => self.read_word("false")?,
@@ -168,7 +178,7 @@ impl<'t> Parser<'t, '_> {
         let mut has_more = !self.accept(b'}');
         while has_more {
             (self.peek()? == b'"').then_some(())?;
-            let name = self.read_string()?;
+            let name = unquote(self.read_string()?)?;
             let token = Token {
                 start: self.names.insert(&name),
                 link: self.document.tokens.len() + 1,
@@ -205,9 +215,19 @@ impl<'t> Parser<'t, '_> {
         }
     }
 
-    fn read_string(&mut self) -> Option<Cow<'t, str>> {
-        let (text, start) = (self.document.text, self.offset);
-        let mut has_escapes = false;
+    fn read_string_value(&mut self) -> Option<()> {
+        let written = self.read_string()?;
+        if unquote(written).is_none() {
+            // This checks the form of each escape, but not what it stands for.
+            serde_json::from_str::<IgnoredAny>(written).ok()?;
+            self.document.has_lone_surrogate = true;
+        }
+        Some(())
+    }
+
+    /// Returns a string as it is written, without checking its escapes.
+    fn read_string(&mut self) -> Option<&'t str> {
+        let start = self.offset;
         self.offset += 1;
         loop {
             let is_special = |byte: &u8| matches!(byte, b'"' | b'\\' | ..b' ');
@@ -217,14 +237,10 @@ impl<'t> Parser<'t, '_> {
                 b'\\' => self.offset += 2,
                 _ => return None,
             }
-            has_escapes = true;
         }
         self.offset += 1;
 
-        if has_escapes {
-            return unquote(text.get(start..self.offset)?);
-        }
-        text.get(start + 1..self.offset - 1).map(Cow::Borrowed)
+        self.document.text.get(start..self.offset)
     }
 
     fn read_number(&mut self) -> Option<()> {
@@ -289,23 +305,4 @@ impl<'t> Parser<'t, '_> {
         self.offset += usize::from(is_next);
         is_next
     }
-}
-
-/// Returns `true` if the nesting depth exceeds Jackson's limit.
-pub(super) fn is_too_deep(text: &str) -> bool {
-    let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
-    for byte in text.bytes() {
-        match byte {
-            _ if is_escaped => is_escaped = false,
-            b'\\' => is_escaped = in_string,
-            b'"' => in_string = !in_string,
-            b'{' | b'[' if !in_string => depth += 1,
-            b'}' | b']' if !in_string => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-        if depth > MAX_DEPTH {
-            return true;
-        }
-    }
-    false
 }

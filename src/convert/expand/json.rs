@@ -1,17 +1,14 @@
 //! Writes an expanded payload as JsonConverter does, without building its value.
 
-use super::{Expanded, ExpansionFailure, JsonNumber, Output};
+use super::number::{format_unrounded, is_short};
+use super::{Expanded, Output, OversizedPayload};
 use crate::convert::json::{self, JsonStyle};
-use crate::convert::{ConvertError, Converter, Data, Kind, Schema, java_float, push_integer};
-
-/// Java prints a decimal with this many digits as it is written. Its anomalies need about 16.
-const MAX_VERBATIM_DIGITS: usize = 12;
+use crate::convert::{ConvertError, Converter, Data, Kind, Schema, push_integer};
 
 /// The options of a JsonConverter that writes expanded payloads.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct JsonWriter {
     style: JsonStyle,
-    has_schemas: bool,
 }
 
 impl JsonWriter {
@@ -19,7 +16,6 @@ impl JsonWriter {
     pub(crate) fn new(converter: &Converter) -> Option<Self> {
         Some(Self {
             style: converter.json_style(&Schema::optional(Kind::Struct([].into())))?,
-            has_schemas: converter.has_schemas(),
         })
     }
 
@@ -28,8 +24,8 @@ impl JsonWriter {
         self,
         payload: &Expanded<'_>,
         name: &str,
-    ) -> Result<Schema, ExpansionFailure> {
-        if self.has_schemas {
+    ) -> Result<Schema, OversizedPayload> {
+        if self.style.has_schemas {
             return payload.to_schema(name);
         }
         Ok(Schema::optional(Kind::Struct([].into())))
@@ -47,22 +43,22 @@ impl JsonWriter {
         schema: &Schema,
         envelope: Option<&Data>,
         out: &mut Vec<u8>,
-    ) -> Result<Result<(), ConvertError>, ExpansionFailure> {
-        if self.has_schemas {
+    ) -> Result<Result<(), ConvertError>, OversizedPayload> {
+        if self.style.has_schemas {
             json::push_envelope_start(out, schema, self.style);
         }
-        let mut output = JsonOutput { out, error: None };
+        let mut output = JsonOutput(out);
 
         if let (Kind::Struct(fields), Some(Data::Struct(values))) = (&schema.kind, envelope) {
-            output.start_struct(fields.len(), false);
+            output.start_struct(fields.len());
             for (index, (field, value)) in fields.iter().zip(values).enumerate() {
                 output.start_field(index, &field.name);
                 if index == 0 {
                     payload.write_to(&mut output)?;
                 } else if let Err(error) =
-                    json::push_data(output.out, &field.schema, value, self.style)
+                    json::push_data(output.0, &field.schema, value, self.style)
                 {
-                    output.error.get_or_insert(error);
+                    return Ok(Err(error));
                 }
             }
             output.end_struct();
@@ -70,74 +66,75 @@ impl JsonWriter {
             payload.write_to(&mut output)?;
         }
 
-        if self.has_schemas {
-            output.out.extend_from_slice(json::ENVELOPE_END);
+        if self.style.has_schemas {
+            output.0.extend_from_slice(json::ENVELOPE_END);
         }
-        Ok(output.error.map_or(Ok(()), Err))
+        Ok(Ok(()))
     }
 }
 
-struct JsonOutput<'o> {
-    out: &'o mut Vec<u8>,
-    /// The converter's first error. It counts only if the whole payload can be expanded.
-    error: Option<ConvertError>,
-}
+/// An output that appends JSON, in which every value keeps its own type.
+pub(super) struct JsonOutput<'o>(pub(super) &'o mut Vec<u8>);
 
 impl Output for JsonOutput<'_> {
+    const NEEDS_TYPES: bool = false;
+
     fn size(&self) -> usize {
-        self.out.len()
+        self.0.len()
     }
 
-    fn push_null(&mut self, is_allowed: bool) {
-        if !is_allowed {
-            self.error = Some(ConvertError::NullInRequired);
-        }
-        self.out.extend_from_slice(b"null");
+    fn push_null(&mut self) {
+        self.push_json("null");
     }
 
     fn push_boolean(&mut self, value: bool) {
-        let text = if value { "true" } else { "false" };
-        self.out.extend_from_slice(text.as_bytes());
+        self.push_json(if value { "true" } else { "false" });
     }
 
-    fn push_number(&mut self, value: JsonNumber, written: &str) {
-        match value {
-            JsonNumber::Int32(value) | JsonNumber::Int64(value) => push_integer(self.out, value),
-            JsonNumber::Float64(value) => match verbatim_decimal(value, written) {
-                Some(text) => self.out.extend_from_slice(text.as_bytes()),
-                None => json::push_float(self.out, &java_float::format_double(value)),
-            },
+    fn push_integer(&mut self, value: i64, _: bool) {
+        push_integer(self.0, value);
+    }
+
+    fn push_decimal(&mut self, written: &str, nearest: f64) {
+        if let Some(text) = verbatim_decimal(nearest, written) {
+            return self.push_json(text);
         }
+        let printed = format_unrounded(nearest, written);
+        self.push_json(printed.as_deref().unwrap_or(written));
+    }
+
+    fn push_json(&mut self, json: &str) {
+        self.0.extend_from_slice(json.as_bytes());
     }
 
     fn push_string(&mut self, text: &str) {
-        json::push_string(self.out, text);
+        json::push_string(self.0, text);
     }
 
     fn start_array(&mut self, _: usize) {
-        self.out.push(b'[');
+        self.0.push(b'[');
     }
 
     fn start_element(&mut self, index: usize) {
-        json::push_separator(self.out, index);
+        json::push_separator(self.0, index);
     }
 
     fn end_array(&mut self) {
-        self.out.push(b']');
+        self.0.push(b']');
     }
 
-    fn start_struct(&mut self, _: usize, _: bool) {
-        self.out.push(b'{');
+    fn start_struct(&mut self, _: usize) {
+        self.0.push(b'{');
     }
 
     fn start_field(&mut self, index: usize, name: &str) {
-        json::push_separator(self.out, index);
-        json::push_string(self.out, name);
-        self.out.push(b':');
+        json::push_separator(self.0, index);
+        json::push_string(self.0, name);
+        self.0.push(b':');
     }
 
     fn end_struct(&mut self) {
-        self.out.push(b'}');
+        self.0.push(b'}');
     }
 }
 
@@ -151,7 +148,5 @@ fn verbatim_decimal(value: f64, written: &str) -> Option<&str> {
 
     let trimmed = written.trim_end_matches('0');
     let length = trimmed.len() + usize::from(trimmed.ends_with('.'));
-    written
-        .get(..length)
-        .filter(|_| length <= MAX_VERBATIM_DIGITS + 1)
+    written.get(..length).filter(|text| is_short(text))
 }

@@ -1,15 +1,21 @@
-//! Infers the types of a JSON object's values, as Debezium does.
+//! Infers the types of a JSON document's values.
+//!
+//! A shape stands for all values that have the same path, apart from their positions in arrays. The
+//! types of those values are merged in the order of the document, as in Debezium 3.8.
 
 use std::iter::successors;
 
 use super::document::{Document, ROOT, ValueId, Written};
-use super::names::{NameId, NameMap, Names};
+use super::names::{NameId, Names};
 use super::table::{NONE, Table, count_step};
 use super::{EmptyArrays, Expansion, ExpansionError, JsonNumber, NullMembers};
 use crate::convert::FieldNames;
 
 pub(super) type ShapeId = u32;
 pub(super) const ROOT_SHAPE: ShapeId = 0;
+
+/// A double holds every integer up to this magnitude.
+const MAX_EXACT_INTEGER: u64 = 1 << f64::MANTISSA_DIGITS;
 
 /// A payload's schema in a compact form, without the names of its structs.
 pub(super) struct Shapes(Table<Shape>);
@@ -18,292 +24,280 @@ pub(super) struct Shapes(Table<Shape>);
 #[derive(Clone, Copy)]
 pub(super) struct Shape {
     pub(super) kind: ShapeKind,
-    /// The name, if this is a field.
+    /// The name of the members, if this is a field.
+    pub(super) member: NameId,
+    /// The field's name, which is that of the members after any adjustment.
     pub(super) name: NameId,
-    /// The shape of an array's elements, or a struct's first field.
-    pub(super) child: ShapeId,
+    /// The shape of the elements, if any of the values is an array that is not omitted.
+    pub(super) element: ShapeId,
+    /// The first field, if any of the values is an object with members.
+    first_field: ShapeId,
     /// The next field of the same struct.
     next: ShapeId,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ShapeKind {
-    /// The type of a null.
-    Bytes,
+    /// There are no values, as in an empty array.
+    Empty,
+    /// All values are null.
+    Null,
     Boolean,
     Int32,
     Int64,
+    /// 64-bit integers, of which one is too large to be widened to a double.
+    LargeInt64,
     Float64,
     String,
     Array,
     Struct,
-    /// The union of an array's differing objects. It is the only type that is not optional.
-    MergedStruct,
+    /// No schema fits the values, for this reason. They can still be written as JSON.
+    Untyped(ExpansionError),
 }
 
 impl Shapes {
-    /// Infers the types of a document that is an object. Adjusted names are added to `names`.
-    pub(super) fn infer(
-        expansion: Expansion,
-        document: &Document<'_>,
-        names: &mut Names,
-    ) -> Result<Self, ExpansionError> {
+    /// Infers the types of a document. Adjusted names are added to `names`.
+    pub(super) fn infer(expansion: Expansion, document: &Document<'_>, names: &mut Names) -> Self {
         let mut inference = Inference {
             expansion,
             document,
-            names,
             shapes: Self(Table::new()),
-            used_names: None,
+            indexes: Default::default(),
         };
-        inference.infer_object(ROOT)?;
-        Ok(inference.shapes)
+        let root = inference.shapes.add(NONE);
+        inference.add_value(root, ROOT);
+
+        let mut shapes = inference.shapes;
+        for id in 0..shapes.0.len() {
+            shapes.0[id].kind = shapes.0[id].kind.resolve(expansion);
+            if expansion.field_names != FieldNames::AsTheyAre {
+                shapes.adjust_field_names(id, expansion.field_names, names);
+            }
+        }
+
+        // Debezium gives a schema to objects only.
+        match document.value(ROOT) {
+            Written::Object => {}
+            Written::Array => shapes.set_untyped(root, ExpansionError::TopLevelArray),
+            _ => shapes.set_untyped(root, ExpansionError::NoStructure),
+        }
+        shapes
     }
 
     pub(super) fn get(&self, id: ShapeId) -> Shape {
         self.0[id]
     }
 
-    /// Returns a struct's fields, or the one shape of an array's elements.
-    pub(super) fn children(&self, parent: ShapeId) -> impl Iterator<Item = ShapeId> {
+    pub(super) fn fields(&self, parent: ShapeId) -> impl Iterator<Item = ShapeId> {
         let if_any = |id: ShapeId| (id != NONE).then_some(id);
-        successors(if_any(self.0[parent].child), move |field| {
+        successors(if_any(self.0[parent].first_field), move |field| {
             count_step();
             if_any(self.0[*field].next)
         })
     }
 
-    fn add(&mut self, kind: ShapeKind, child: ShapeId) -> ShapeId {
+    /// Returns the reason that no schema fits a shape or one within it, if there is one.
+    pub(super) fn find_misfit(&self, id: ShapeId, names: &Names) -> Option<ExpansionError> {
+        let shape = self.0[id];
+        match shape.kind {
+            ShapeKind::Untyped(reason) => Some(reason),
+            ShapeKind::Array => self.find_misfit(shape.element, names),
+            _ => self.fields(id).find_map(|field| {
+                if names.get(self.0[field].name).is_empty() {
+                    return Some(ExpansionError::NamelessMember);
+                }
+                self.find_misfit(field, names)
+            }),
+        }
+    }
+
+    pub(super) fn set_untyped(&mut self, id: ShapeId, reason: ExpansionError) {
+        self.0[id].kind = ShapeKind::Untyped(reason);
+    }
+
+    fn add(&mut self, member: NameId) -> ShapeId {
         self.0.push(Shape {
-            kind,
-            name: NONE,
-            child,
+            kind: ShapeKind::Empty,
+            member,
+            name: member,
+            element: NONE,
+            first_field: NONE,
             next: NONE,
         })
     }
 
-    /// Makes `field` the last field of a struct. `last` is the one that it follows, if any.
-    fn append(&mut self, parent: ShapeId, last: &mut ShapeId, field: ShapeId) {
-        match *last {
-            NONE => self.0[parent].child = field,
+    /// Adds a field to a struct. `last` is the one that it follows, if any.
+    fn append_field(&mut self, parent: ShapeId, last: ShapeId, member: NameId) -> ShapeId {
+        let field = self.add(member);
+        match last {
+            NONE => self.0[parent].first_field = field,
             last => self.0[last].next = field,
         }
-        self.0[field].next = NONE;
-        *last = field;
+        field
     }
 
-    fn is_same(&self, left: ShapeId, right: ShapeId) -> bool {
-        if self.0[left].kind != self.0[right].kind || self.0[left].name != self.0[right].name {
-            return false;
-        }
+    /// Adjusts the names of a struct's fields. One whose new name is taken keeps its own, because
+    /// one of the two values would be lost.
+    fn adjust_field_names(&mut self, parent: ShapeId, adjustment: FieldNames, names: &mut Names) {
+        let fields = Vec::from_iter(self.fields(parent));
+        let members = fields.iter().map(|field| self.0[*field].member);
+        let mut taken = foldhash::HashSet::from_iter(members);
 
-        let mut others = self.children(right);
-        let has_all = (self.children(left)).all(|child| {
-            others
-                .next()
-                .is_some_and(|other| self.is_same(child, other))
-        });
-        has_all && others.next().is_none()
+        for field in fields {
+            let member = names.get(self.0[field].member);
+            let adjusted = adjustment.adjust(member).into_owned();
+            let name = names.insert(&adjusted);
+            if taken.insert(name) {
+                self.0[field].name = name;
+            }
+        }
     }
 }
 
 impl ShapeKind {
-    pub(super) const fn of_number(number: JsonNumber) -> Self {
-        match number {
-            JsonNumber::Int32(_) => Self::Int32,
-            JsonNumber::Int64(_) => Self::Int64,
-            JsonNumber::Float64(_) => Self::Float64,
+    fn of_number(text: &str) -> Self {
+        match JsonNumber::parse(text) {
+            Ok(JsonNumber::Int32(_)) => Self::Int32,
+            Ok(JsonNumber::Int64(value)) if value.unsigned_abs() > MAX_EXACT_INTEGER => {
+                Self::LargeInt64
+            }
+            Ok(JsonNumber::Int64(_)) => Self::Int64,
+            Ok(JsonNumber::Float64(_)) => Self::Float64,
+            Err(reason) => Self::Untyped(reason),
         }
     }
 
-    pub(super) const fn is_struct(self) -> bool {
-        matches!(self, Self::Struct | Self::MergedStruct)
+    /// Returns the narrowest type that holds the values of both.
+    fn merge(self, other: Self) -> Self {
+        if self == other {
+            return self;
+        }
+        match (self, other) {
+            (Self::Empty, kind) | (Self::Null, kind) | (kind, Self::Null) => kind,
+            (Self::Untyped(reason), _) | (_, Self::Untyped(reason)) => Self::Untyped(reason),
+            (Self::Int32, Self::Int64) | (Self::Int64, Self::Int32) => Self::Int64,
+            (Self::Int32 | Self::Int64, wider @ (Self::LargeInt64 | Self::Float64))
+            | (wider @ (Self::LargeInt64 | Self::Float64), Self::Int32 | Self::Int64) => wider,
+            _ => Self::Untyped(ExpansionError::MixedArray),
+        }
     }
 
-    fn of_value(value: Written<'_>) -> Result<Self, ExpansionError> {
-        Ok(match value {
-            Written::Null => Self::Bytes,
-            Written::Boolean(_) => Self::Boolean,
-            Written::Number(text) => Self::of_number(JsonNumber::parse(text)?),
-            Written::String(_) => Self::String,
-            Written::Array => Self::Array,
-            Written::Object => Self::Struct,
-        })
+    /// Applies the options to the elements of arrays that are empty or have only nulls.
+    fn resolve(self, expansion: Expansion) -> Self {
+        match self {
+            Self::Empty if expansion.empty_arrays == EmptyArrays::OptionalString => Self::String,
+            Self::Null if expansion.null_members == NullMembers::OptionalBytes => Self::Null,
+            Self::Empty | Self::Null => Self::Untyped(ExpansionError::MixedArray),
+            kind => kind,
+        }
     }
 }
 
 struct Inference<'i, 't> {
     expansion: Expansion,
     document: &'i Document<'t>,
-    names: &'i mut Names,
     shapes: Shapes,
-    /// Needed only if names are adjusted, which can make them equal.
-    used_names: Option<NameMap>,
+    /// The indexes of the structs whose objects differ in their members.
+    indexes: foldhash::HashMap<ShapeId, FieldIndex>,
 }
 
-impl Inference<'_, '_> {
-    /// Returns `None` if the value is omitted.
-    fn infer_value(&mut self, value: ValueId) -> Result<Option<ShapeId>, ExpansionError> {
-        match ShapeKind::of_value(self.document.value(value))? {
-            ShapeKind::Bytes => Ok(self.infer_null()),
-            ShapeKind::Array => self.infer_array(value),
-            ShapeKind::Struct => self.infer_object(value).map(Some),
-            kind => Ok(Some(self.shapes.add(kind, NONE))),
-        }
-    }
-
-    fn infer_null(&mut self) -> Option<ShapeId> {
-        let is_kept = self.expansion.null_members == NullMembers::OptionalBytes;
-        is_kept.then(|| self.shapes.add(ShapeKind::Bytes, NONE))
-    }
-
-    fn infer_object(&mut self, object: ValueId) -> Result<ShapeId, ExpansionError> {
-        let document = self.document;
-        let adjustment = self.expansion.field_names;
-        let parent = self.shapes.add(ShapeKind::Struct, NONE);
-
-        let mut last = NONE;
-        for (mut name, value) in document.members(object) {
-            let Some(field) = self.infer_value(value)? else {
-                continue;
-            };
-            if self.names.get(name).is_empty() {
-                return Err(ExpansionError::NamelessMember);
-            }
-            if adjustment != FieldNames::AsTheyAre {
-                let adjusted = adjustment.adjust(self.names.get(name)).into_owned();
-                name = self.names.insert(&adjusted);
-            }
-            self.shapes.0[field].name = name;
-            self.shapes.append(parent, &mut last, field);
-        }
-
-        if adjustment != FieldNames::AsTheyAre {
-            self.remove_repeated_fields(parent);
-        }
-        Ok(parent)
-    }
-
-    /// Keeps the first field of each name.
-    fn remove_repeated_fields(&mut self, parent: ShapeId) {
-        let used_names = self.used_names.get_or_insert_with(NameMap::new);
-        let shapes = &mut self.shapes;
-
-        let mut last = NONE;
-        let mut field = shapes.get(parent).child;
-        while field != NONE {
-            count_step();
-            let Shape { name, next, .. } = shapes.get(field);
-            if used_names.get(name) == NONE {
-                used_names.set(name, field);
-                shapes.append(parent, &mut last, field);
-            }
-            field = next;
-        }
-
-        for field in shapes.children(parent) {
-            used_names.set(shapes.get(field).name, NONE);
-        }
-    }
-
-    fn infer_array(&mut self, array: ValueId) -> Result<Option<ShapeId>, ExpansionError> {
-        let element = if self.document.elements(array).next().is_some() {
-            self.infer_elements(array)?
-        } else if self.expansion.empty_arrays == EmptyArrays::OptionalString {
-            self.shapes.add(ShapeKind::String, NONE)
-        } else {
-            return Ok(None);
-        };
-        Ok(Some(self.shapes.add(ShapeKind::Array, element)))
-    }
-
-    /// Infers the common type of an array's elements. Unless they are objects, it is the first one's.
-    fn infer_elements(&mut self, array: ValueId) -> Result<ShapeId, ExpansionError> {
-        let document = self.document;
-        let kind_of = |value| ShapeKind::of_value(document.value(value)).ok();
-        let is_present = |value: &ValueId| !matches!(document.value(*value), Written::Null);
-        let present = || document.elements(array).filter(is_present);
-
-        let Some(first) = present().next() else {
-            return self.infer_null().ok_or(ExpansionError::MixedArray);
-        };
-        let kind = kind_of(first);
-        if present().skip(1).any(|value| kind_of(value) != kind) {
-            return Err(ExpansionError::MixedArray);
-        }
-
-        let shape = self.infer_value(first)?.ok_or(ExpansionError::MixedArray)?;
-        if kind == Some(ShapeKind::Struct) {
-            self.merge_objects(shape, present().skip(1))?;
-        }
-        Ok(shape)
-    }
-
-    /// Adds the fields of further objects to the struct of an array's first. Debezium merges them in
-    /// hash order, which varies between runs; this function merges them in array order.
-    fn merge_objects(
-        &mut self,
-        first: ShapeId,
-        objects: impl Iterator<Item = ValueId>,
-    ) -> Result<(), ExpansionError> {
-        let mut merger: Option<Merger> = None;
-        for object in objects {
-            let shape = self.infer_object(object)?;
-            let shapes = &mut self.shapes;
-
-            let is_repeated = merger.is_none() && shapes.is_same(first, shape);
-            let is_used = !is_repeated && {
-                let merger = merger.get_or_insert_with(|| Merger::new(shapes, first));
-                merger.merge(shapes, shape)
-            };
-            // An object's shape precedes those of its contents, and nothing follows them yet.
-            if !is_used {
-                shapes.0.truncate(shape);
-            }
-        }
-        Ok(())
-    }
-}
-
-/// A struct that takes the fields of others (`JsonSchemaData.mergeSchema`).
-struct Merger {
-    target: ShapeId,
-    fields: foldhash::HashMap<NameId, ShapeId>,
+/// The fields of one struct.
+struct FieldIndex {
+    by_member: foldhash::HashMap<NameId, ShapeId>,
     last: ShapeId,
 }
 
-impl Merger {
-    fn new(shapes: &mut Shapes, target: ShapeId) -> Self {
-        shapes.0[target].kind = ShapeKind::MergedStruct;
-        let fields = shapes.children(target);
-        Self {
-            target,
-            fields: fields
-                .map(|field| (shapes.get(field).name, field))
-                .collect(),
-            last: shapes.children(target).last().unwrap_or(NONE),
+impl Inference<'_, '_> {
+    /// Widens a shape until it holds a value.
+    fn add_value(&mut self, shape: ShapeId, value: ValueId) {
+        let kind = match self.document.value(value) {
+            Written::Null => ShapeKind::Null,
+            Written::Boolean(_) => ShapeKind::Boolean,
+            Written::Number(text) => ShapeKind::of_number(text),
+            Written::String(text) if self.document.is_unicode(text) => ShapeKind::String,
+            Written::String(_) => ShapeKind::Untyped(ExpansionError::NoJson),
+            Written::Array => {
+                self.add_elements(shape, value);
+                ShapeKind::Array
+            }
+            Written::Object => {
+                self.add_members(shape, value);
+                ShapeKind::Struct
+            }
+        };
+        self.shapes.0[shape].kind = self.shapes.0[shape].kind.merge(kind);
+    }
+
+    fn add_elements(&mut self, shape: ShapeId, array: ValueId) {
+        if self.shapes.get(shape).element == NONE {
+            let element = self.shapes.add(NONE);
+            self.shapes.0[shape].element = element;
+        }
+
+        let document = self.document;
+        let element = self.shapes.get(shape).element;
+        for value in document.elements(array) {
+            self.add_value(element, value);
         }
     }
 
-    /// Takes the new fields of `source`, and the types of those that were only null so far. Returns
-    /// whether there were any.
-    fn merge(&mut self, shapes: &mut Shapes, source: ShapeId) -> bool {
-        let mut is_changed = false;
-        let mut id = shapes.get(source).child;
-        while id != NONE {
-            count_step();
-            let field = shapes.get(id);
-            let known = *self.fields.entry(field.name).or_insert(id);
+    fn add_members(&mut self, parent: ShapeId, object: ValueId) {
+        let document = self.document;
+        let has_fields = self.shapes.get(parent).first_field != NONE;
 
-            if known == id {
-                shapes.append(self.target, &mut self.last, id);
-                is_changed = true;
-            } else if shapes.get(known).kind == ShapeKind::Bytes && field.kind != ShapeKind::Bytes {
-                shapes.0[known].kind = field.kind;
-                shapes.0[known].child = field.child;
-                is_changed = true;
+        let mut field = NONE;
+        for (member, value) in document.members(object) {
+            if self.is_omitted(value) {
+                continue;
             }
-            id = field.next;
+            field = if has_fields {
+                self.find_or_append_field(parent, field, member)
+            } else {
+                self.shapes.append_field(parent, field, member)
+            };
+            self.add_value(field, value);
         }
-        is_changed
+    }
+
+    /// Returns whether the options give no field to a member with this value.
+    fn is_omitted(&self, value: ValueId) -> bool {
+        match self.document.value(value) {
+            Written::Null => self.expansion.null_members == NullMembers::Ignore,
+            Written::Array => {
+                self.expansion.empty_arrays == EmptyArrays::Ignore
+                    && self.document.elements(value).next().is_none()
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns a member's field. `previous` is the field of the member before it, if any.
+    fn find_or_append_field(
+        &mut self,
+        parent: ShapeId,
+        previous: ShapeId,
+        member: NameId,
+    ) -> ShapeId {
+        let shapes = &mut self.shapes;
+
+        // The objects of most arrays have the same members in the same order, and need no index.
+        let expected = match previous {
+            NONE => shapes.get(parent).first_field,
+            previous => shapes.get(previous).next,
+        };
+        if expected != NONE && shapes.get(expected).member == member {
+            return expected;
+        }
+
+        let index = self.indexes.entry(parent).or_insert_with(|| FieldIndex {
+            by_member: (shapes.fields(parent))
+                .map(|field| (shapes.get(field).member, field))
+                .collect(),
+            last: shapes.fields(parent).last().unwrap_or(NONE),
+        });
+        *index.by_member.entry(member).or_insert_with(|| {
+            index.last = shapes.append_field(parent, index.last, member);
+            index.last
+        })
     }
 }

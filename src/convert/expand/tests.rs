@@ -2,35 +2,31 @@
 
 mod comparison;
 pub(super) mod cost;
-mod reference;
+mod payloads;
+mod read_back;
 
 use proptest::prelude::*;
-use serde_json::Value;
 
 use super::*;
-use crate::convert::{Converter, DecimalFormat};
+use crate::convert::avro::{AvroError, Flavour};
 
 fn expand_and_serialize(
     expansion: &Expansion,
     text: &str,
     schemas: bool,
 ) -> Result<String, ExpansionError> {
-    let (schema, data) = expansion.expand(text)?;
-    let converter = Converter::Json {
-        schemas,
-        decimal: DecimalFormat::Base64,
-        replace_nulls: true,
-    };
-    let mut out = Vec::new();
-    assert!(converter.write(Some(&schema), &data, &mut out).unwrap());
-    Ok(String::from_utf8(out).unwrap())
+    match comparison::write_json(*expansion, text, schemas, ExpansionLimit::default()) {
+        Ok(json) => Ok(String::from_utf8(json).unwrap()),
+        Err(ExpansionFailure::Unsuitable(reason)) => Err(reason),
+        Err(ExpansionFailure::Oversized(error)) => panic!("{error}"),
+    }
 }
 
 fn expand_with_defaults(text: &str) -> Result<String, ExpansionError> {
     expand_and_serialize(&Expansion::default(), text, false)
 }
 
-/// Based on the Debezium recordings `expand-*`.
+/// The expected values are those of Debezium 3.8.0.
 #[test]
 fn expansion_matches_debezium() {
     for (text, expected) in [
@@ -50,15 +46,30 @@ fn expansion_matches_debezium() {
             r#"{"o":[{"a":1,"b":null},{"a":2,"b":"x"},{"a":null,"b":null}]}"#,
         ),
         (
-            r#"{"d":0.1,"f":1.10,"g":1e2,"i":1e16,"m":-0.0,"o":9007199254740993.0,"x":1e400}"#,
-            r#"{"d":0.1,"f":1.1,"g":100.0,"i":1.0E16,"m":-0.0,"o":9.007199254740992E15,"x":"Infinity"}"#,
+            r#"{"d":0.1,"f":1.10,"g":1e2,"i":1e16,"m":-0.0}"#,
+            r#"{"d":0.1,"f":1.1,"g":100.0,"i":1.0E16,"m":-0.0}"#,
         ),
         (
             r#"{"j":2147483648,"k":9223372036854775807}"#,
             r#"{"j":2147483648,"k":9223372036854775807}"#,
         ),
         (r#"{"e":[1,null,2],"x":1}"#, r#"{"e":[1,null,2],"x":1}"#),
-        (r#"{"a":1} trailing"#, r#"{"a":1}"#),
+        (
+            r#"{"l":[{"tax":{"rate":20}},{"tax":{"rate":0,"exempt":"export"}}]}"#,
+            r#"{"l":[{"tax":{"rate":20,"exempt":null}},{"tax":{"rate":0,"exempt":"export"}}]}"#,
+        ),
+        (
+            r#"{"l":[{"off":[{"code":"X"}]},{"off":[{"code":"Y","percent":10}]}]}"#,
+            r#"{"l":[{"off":[{"code":"X","percent":null}]},{"off":[{"code":"Y","percent":10}]}]}"#,
+        ),
+        (
+            r#"{"l":[{"ref":{"tags":[]}},{"ref":{"tags":["x"]}},{"ref":{}}]}"#,
+            r#"{"l":[{"ref":{"tags":[]}},{"ref":{"tags":["x"]}},{"ref":{"tags":null}}]}"#,
+        ),
+        (
+            r#"{"m":[[],[{"a":null,"b":1}],[null,{"a":2}]]}"#,
+            r#"{"m":[[],[{"b":1,"a":null}],[null,{"b":null,"a":2}]]}"#,
+        ),
         ("{}", "{}"),
     ] {
         assert_eq!(
@@ -82,11 +93,11 @@ fn schemas_are_named_by_their_path() {
             r#"{"schema":{"type":"struct","fields":[{"type":"int32","optional":true,"field":"i"},{"type":"struct","fields":[{"type":"struct","fields":[{"type":"string","optional":true,"field":"q"}],"optional":true,"name":"payload.o.p","field":"p"}],"optional":true,"name":"payload.o","field":"o"}],"optional":true,"name":"payload"},"payload":{"i":1,"o":{"p":{"q":"r"}}}}"#
         )
     );
-    // Two different element schemas are merged into one, which is not optional.
+    // Two different element schemas are merged into one.
     let actual =
         expand_and_serialize(&Expansion::default(), r#"{"o":[{"a":1},{"b":"x"}]}"#, true).unwrap();
     assert!(
-        actual.contains(r#""optional":false,"name":"payload.o"}"#),
+        actual.contains(r#""field":"b"}],"optional":true,"name":"payload.o"}"#),
         "{actual}"
     );
 }
@@ -116,10 +127,10 @@ fn options_keep_nulls_and_empty_arrays_and_change_names() {
         Ok(r#"{"e":[]}"#)
     );
     for (field_names, expected) in [
-        (FieldNames::Avro, r#"{"a_b":null,"_1x":null,"ok":3}"#),
+        (FieldNames::Avro, r#"{"a_b":1,"_1x":2,"ok":3}"#),
         (
             FieldNames::AvroUnicode,
-            r#"{"a_u002eb":null,"_u0031x":null,"ok":3}"#,
+            r#"{"a_u002eb":1,"_u0031x":2,"ok":3}"#,
         ),
     ] {
         let names = Expansion {
@@ -132,26 +143,107 @@ fn options_keep_nulls_and_empty_arrays_and_change_names() {
 }
 
 #[test]
-fn unexpandable_payloads_report_the_reason() {
-    for (text, expected) in [
-        ("hello", ExpansionError::NoStructure),
+fn member_whose_adjusted_name_is_taken_keeps_its_own() {
+    let names = Expansion {
+        field_names: FieldNames::Avro,
+        ..Expansion::default()
+    };
+    let actual = expand_and_serialize(&names, r#"{"a.b":1,"a_b":2,"c.d":3,"c-d":4}"#, false);
+    assert_eq!(
+        actual.as_deref(),
+        Ok(r#"{"a.b":1,"a_b":2,"c_d":3,"c-d":4}"#)
+    );
+}
+
+#[test]
+fn mixed_numbers_are_widened_and_keep_their_digits() {
+    for (text, expected_type) in [
+        (r#"{"v":[1,3000000000]}"#, "int64"),
+        (r#"{"v":[9007199254740993,1]}"#, "int64"),
+        (r#"{"v":[1,2.5]}"#, "double"),
+        (r#"{"v":[[2.5],[3000000000]]}"#, "double"),
+        (r#"{"lines":[{"price":10},{"price":10.5}]}"#, "double"),
+        (r#"{"amount":12345678901234567.89}"#, "double"),
+        (r#"{"tiny":1e-400}"#, "double"),
+    ] {
+        assert_eq!(expand_with_defaults(text).as_deref(), Ok(text));
+
+        let actual = expand_and_serialize(&Expansion::default(), text, true).unwrap();
+        assert!(
+            actual.contains(&format!(r#""type":"{expected_type}""#)),
+            "{actual}"
+        );
+        assert!(
+            actual.ends_with(&format!(r#""payload":{text}}}"#)),
+            "{actual}"
+        );
+    }
+}
+
+#[test]
+fn avro_refuses_only_numbers_that_a_double_would_round() {
+    let encode = |text| comparison::encode_avro(Expansion::default(), text, Flavour::Confluent);
+    for text in [r#"{"n":12345678901234567.89}"#, r#"{"n":[1,1e-400]}"#] {
+        assert_eq!(encode(text), Err(AvroError::RoundedNumber), "{text}");
+    }
+
+    // C's `%.17g` prints the double 0.1 like this.
+    assert_eq!(
+        encode(r#"{"n":0.10000000000000001}"#),
+        encode(r#"{"n":0.1}"#)
+    );
+    assert_eq!(encode(r#"{"n":[1,2.5]}"#), encode(r#"{"n":[1.0,2.5]}"#));
+}
+
+#[test]
+fn json_that_no_schema_fits_is_expanded_only_without_schemas() {
+    for (text, reason) in [
+        ("12", ExpansionError::NoStructure),
+        ("null", ExpansionError::NoStructure),
+        (r#""s""#, ExpansionError::NoStructure),
         (r#" {"a":1}"#, ExpansionError::NoStructure),
-        ("", ExpansionError::NoStructure),
-        (r#"{"a":"#, ExpansionError::NoJson),
         ("[1,2,3]", ExpansionError::TopLevelArray),
         ("[]", ExpansionError::TopLevelArray),
         (r#"{"k":9223372036854775808}"#, ExpansionError::HugeInteger),
+        (r#"{"k":1e400}"#, ExpansionError::HugeInteger),
+        (r#"{"s":"\ud83d"}"#, ExpansionError::NoJson),
         (r#"{"a":1,"":5}"#, ExpansionError::NamelessMember),
         (r#"{"e":[[],[]]}"#, ExpansionError::MixedArray),
         (r#"{"e":[null]}"#, ExpansionError::MixedArray),
         (r#"{"m":[1,"a"]}"#, ExpansionError::MixedArray),
-        (r#"{"m":[1,3000000000]}"#, ExpansionError::MixedArray),
-        (r#"{"m":[1,1.5]}"#, ExpansionError::MixedArray),
+        (
+            r#"{"m":[9007199254740993,1.5]}"#,
+            ExpansionError::MixedArray,
+        ),
         (r#"{"m":[{"a":1},[1]]}"#, ExpansionError::MixedArray),
         (r#"{"o":[{"a":1},{"a":"x"}]}"#, ExpansionError::MixedArray),
-        (r#"{"o":[[1],[2.5]]}"#, ExpansionError::MixedArray),
     ] {
-        assert_eq!(expand_with_defaults(text), Err(expected), "{text}");
+        assert_eq!(expand_with_defaults(text).as_deref(), Ok(text.trim()));
+        let with_schemas = expand_and_serialize(&Expansion::default(), text, true);
+        assert_eq!(with_schemas, Err(reason), "{text}");
+    }
+}
+
+#[test]
+fn options_also_apply_where_no_schema_fits() {
+    let actual = expand_with_defaults(r#"[1,{"email":null,"tags":[],"id":1}]"#);
+    assert_eq!(actual.as_deref(), Ok(r#"[1,{"id":1}]"#));
+}
+
+#[test]
+fn invalid_json_is_not_expanded() {
+    for text in [
+        "hello",
+        "",
+        r#"{"a":"#,
+        r#"{"a":1} trailing"#,
+        r#"{"a":1}{"a":2}"#,
+    ] {
+        assert_eq!(
+            expand_with_defaults(text),
+            Err(ExpansionError::NoJson),
+            "{text}"
+        );
     }
 }
 
@@ -180,103 +272,7 @@ fn check_depth_limit() {
     assert!(expand_with_defaults(&text).is_ok());
 }
 
-/// Generates arbitrary JSON, including edge-case numbers.
-fn json() -> impl Strategy<Value = Value> {
-    let number = prop_oneof![
-        any::<i64>().prop_map(|number| number.to_string()),
-        any::<f64>()
-            .prop_filter("finite number", |number| number.is_finite())
-            .prop_map(|number| format!("{number:?}")),
-        "-?[1-9][0-9]{17,25}",
-        "-?[0-9]\\.[0-9]{1,30}",
-        "-?[1-9]e[0-9]{1,3}",
-    ];
-    let leaf = prop_oneof![
-        Just(Value::Null),
-        any::<bool>().prop_map(Value::Bool),
-        number.prop_map(|text| serde_json::from_str(&text).unwrap()),
-        any::<String>().prop_map(Value::String),
-    ];
-    leaf.prop_recursive(5, 40, 6, |inner| {
-        prop_oneof![
-            prop::collection::vec(inner.clone(), 0..6).prop_map(Value::Array),
-            prop::collection::vec(("[a-c.é]{0,2}", inner), 0..6)
-                .prop_map(|members| Value::Object(members.into_iter().collect())),
-        ]
-    })
-}
-
-/// Compares two values, allowing for the changes that Debezium makes: nulls and empty arrays are
-/// omitted, fields of other array elements are added as null, and numbers with a fraction or an
-/// exponent are rounded to the nearest 64-bit float.
-fn is_equivalent(input: &Value, actual: &Value) -> bool {
-    match (input, actual) {
-        (Value::Number(input), Value::Number(actual)) => {
-            let (input, actual) = (input.as_str(), actual.as_str());
-            match input.contains(['.', 'e', 'E']) {
-                true => input.parse::<f64>().unwrap() == actual.parse::<f64>().unwrap(),
-                false => input.trim_start_matches('-') == actual.trim_start_matches('-'),
-            }
-        }
-        (Value::Number(input), Value::String(actual)) => {
-            input.as_str().parse::<f64>().unwrap() == actual.parse::<f64>().unwrap()
-        }
-        (Value::Array(input), Value::Array(actual)) => {
-            input.len() == actual.len()
-                && input.iter().zip(actual).all(|(a, b)| is_equivalent(a, b))
-        }
-        (Value::Object(input), Value::Object(actual)) => {
-            let is_preserved = |(name, value): (&String, &Value)| match actual.get(name) {
-                Some(actual) => {
-                    is_equivalent(value, actual) || matches_sibling_schema(value, actual)
-                }
-                None => is_omitted(value),
-            };
-            let is_expected =
-                |(name, value): (&String, &Value)| input.contains_key(name) || value.is_null();
-            input.iter().all(is_preserved) && actual.iter().all(is_expected)
-        }
-        (input, actual) => input == actual,
-    }
-}
-
-fn is_omitted(value: &Value) -> bool {
-    value.is_null() || value.as_array().is_some_and(Vec::is_empty)
-}
-
-/// Debezium applies the schema of the first array element to nested objects in later elements.
-fn matches_sibling_schema(input: &Value, actual: &Value) -> bool {
-    match (input, actual) {
-        (Value::Object(_), Value::Object(actual)) => actual.iter().all(|(name, value)| {
-            value.is_null()
-                || is_equivalent(&input[name], value)
-                || matches_sibling_schema(&input[name], value)
-        }),
-        (Value::Array(input), Value::Array(actual)) => {
-            input.len() == actual.len()
-                && input
-                    .iter()
-                    .zip(actual)
-                    .all(|(a, b)| is_equivalent(a, b) || matches_sibling_schema(a, b))
-        }
-        _ => false,
-    }
-}
-
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2000))]
-
-    /// Any JSON is either expanded without changing its numbers or left as a string.
-    #[test]
-    fn arbitrary_json_is_preserved_or_left_unexpanded(value in json()) {
-        let text = value.to_string();
-        if let Ok(actual) = expand_with_defaults(&text) {
-            let actual: Value = serde_json::from_str(&actual).unwrap();
-            let input: Value = serde_json::from_str(&text).unwrap();
-            prop_assert!(is_equivalent(&input, &actual), "{} became {}", text, actual);
-        }
-    }
-
     #[test]
     fn arbitrary_input_does_not_panic(text in "[\\[\\{\\]\\}\",:0-9a-e. -]{0,60}") {
         let _ = expand_with_defaults(&text);

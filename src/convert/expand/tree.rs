@@ -1,8 +1,9 @@
 //! Builds the Kafka Connect schema and value of a payload, after measuring them.
 
 use super::limit::Measure;
+use super::number::format_unrounded;
 use super::shape::{ROOT_SHAPE, ShapeId, ShapeKind};
-use super::{Expanded, ExpansionFailure, JsonNumber, Output};
+use super::{Expanded, Output, OversizedPayload, is_short};
 use crate::convert::{Data, Field, Kind, Schema};
 
 impl Expanded<'_> {
@@ -10,36 +11,36 @@ impl Expanded<'_> {
     /// names the outermost struct.
     ///
     /// # Errors
-    /// Fails if a value does not have the type of its field, or the schema would be too large.
-    pub(crate) fn to_schema(&self, name: &str) -> Result<Schema, ExpansionFailure> {
-        let counts = self.count_values()?;
+    /// Fails if the schema would be too large.
+    pub(crate) fn to_schema(&self, name: &str) -> Result<Schema, OversizedPayload> {
+        let counts = self.count_values();
         if counts.values > self.limit.bytes(Measure::Output) {
-            return Err(self.limit.exceeded(Measure::Output).into());
+            return Err(self.limit.exceeded(Measure::Output));
         }
         if counts.name_bytes > self.limit.bytes(Measure::Tree) {
-            return Err(self.limit.exceeded(Measure::Tree).into());
+            return Err(self.limit.exceeded(Measure::Tree));
         }
         if self.measure_schema(ROOT_SHAPE, Some(name.len())) > self.limit.bytes(Measure::Schema) {
-            return Err(self.limit.exceeded(Measure::Schema).into());
+            return Err(self.limit.exceeded(Measure::Schema));
         }
         Ok(self.build_schema(ROOT_SHAPE, Some(name)))
     }
 
     /// Like [`Self::to_schema`], with the value.
-    pub(crate) fn to_tree(&self, name: Option<&str>) -> Result<(Schema, Data), ExpansionFailure> {
-        let counts = self.count_values()?;
+    pub(crate) fn to_tree(&self, name: Option<&str>) -> Result<(Schema, Data), OversizedPayload> {
+        let counts = self.count_values();
         let value_bytes = counts.values.saturating_mul(size_of::<Data>());
         let value_bytes = value_bytes.saturating_add(counts.name_bytes);
         let schema_bytes = self.measure_schema(ROOT_SHAPE, name.map(str::len));
         if value_bytes.saturating_add(schema_bytes) > self.limit.bytes(Measure::Tree) {
-            return Err(self.limit.exceeded(Measure::Tree).into());
+            return Err(self.limit.exceeded(Measure::Tree));
         }
 
         let mut builder = DataBuilder {
             open: Vec::new(),
             current: Vec::with_capacity(1),
         };
-        // Counting has checked every value, so the walk is complete.
+        // Without a limit, the walk is complete.
         let _ = self.walk(&mut builder, usize::MAX);
         let data = builder.current.pop().unwrap_or(Data::Null);
         Ok((self.build_schema(ROOT_SHAPE, name), data))
@@ -50,10 +51,10 @@ impl Expanded<'_> {
         let shape = self.shapes.get(id);
         let path = path.filter(|_| self.uses_path(id));
         if shape.kind == ShapeKind::Array {
-            return Schema::FIELD_BYTES.saturating_add(self.measure_schema(shape.child, path));
+            return Schema::FIELD_BYTES.saturating_add(self.measure_schema(shape.element, path));
         }
 
-        let fields = self.shapes.children(id).map(|field| {
+        let fields = self.shapes.fields(id).map(|field| {
             let name = self.names.get(self.shapes.get(field).name).len();
             let path = path.map_or(name, |path| path + 1 + name);
             self.measure_schema(field, Some(path)).saturating_add(name)
@@ -68,23 +69,24 @@ impl Expanded<'_> {
         let shape = self.shapes.get(id);
         let path = path.filter(|_| self.uses_path(id));
         let kind = match shape.kind {
-            ShapeKind::Bytes => Kind::Bytes,
+            ShapeKind::Null => Kind::Bytes,
             ShapeKind::Boolean => Kind::Boolean,
             ShapeKind::Int32 => Kind::Int32,
-            ShapeKind::Int64 => Kind::Int64,
+            ShapeKind::Int64 | ShapeKind::LargeInt64 => Kind::Int64,
             ShapeKind::Float64 => Kind::Float64,
-            ShapeKind::String => Kind::String,
-            ShapeKind::Array => Kind::Array(self.build_schema(shape.child, path).into()),
-            ShapeKind::Struct | ShapeKind::MergedStruct => {
+            ShapeKind::String | ShapeKind::Empty | ShapeKind::Untyped(_) => Kind::String,
+            ShapeKind::Array => Kind::Array(self.build_schema(shape.element, path).into()),
+            ShapeKind::Struct => {
                 // With a known length, the fields are built in place instead of being copied.
-                let fields = Vec::from_iter(self.shapes.children(id)).into_iter();
+                let fields = Vec::from_iter(self.shapes.fields(id)).into_iter();
                 Kind::Struct(fields.map(|field| self.build_field(field, path)).collect())
             }
         };
 
         let mut schema = Schema::optional(kind);
-        schema.optional = shape.kind != ShapeKind::MergedStruct;
-        schema.name = path.filter(|_| shape.kind.is_struct()).map(Into::into);
+        schema.name = path
+            .filter(|_| shape.kind == ShapeKind::Struct)
+            .map(Into::into);
         schema
     }
 
@@ -102,8 +104,8 @@ impl Expanded<'_> {
     fn uses_path(&self, id: ShapeId) -> bool {
         let shape = self.shapes.get(id);
         match shape.kind {
-            ShapeKind::Array => self.shapes.get(shape.child).kind.is_struct(),
-            kind => kind.is_struct(),
+            ShapeKind::Array => self.shapes.get(shape.element).kind == ShapeKind::Struct,
+            kind => kind == ShapeKind::Struct,
         }
     }
 }
@@ -127,12 +129,14 @@ impl DataBuilder {
 }
 
 impl Output for DataBuilder {
+    const NEEDS_TYPES: bool = true;
+
     /// The size has been checked in advance.
     fn size(&self) -> usize {
         0
     }
 
-    fn push_null(&mut self, _: bool) {
+    fn push_null(&mut self) {
         self.current.push(Data::Null);
     }
 
@@ -140,11 +144,25 @@ impl Output for DataBuilder {
         self.current.push(Data::Boolean(value));
     }
 
-    fn push_number(&mut self, value: JsonNumber, _: &str) {
-        self.current.push(match value {
-            JsonNumber::Int32(value) | JsonNumber::Int64(value) => Data::Integer(value),
-            JsonNumber::Float64(value) => Data::Float64(value),
-        });
+    fn push_integer(&mut self, value: i64, is_widened: bool) {
+        if is_widened {
+            // As a `Data::Float64`, it would be printed with a fraction.
+            self.push_json(&value.to_string());
+        } else {
+            self.current.push(Data::Integer(value));
+        }
+    }
+
+    fn push_decimal(&mut self, written: &str, nearest: f64) {
+        if is_short(written) || format_unrounded(nearest, written).is_some() {
+            self.current.push(Data::Float64(nearest));
+        } else {
+            self.push_json(written);
+        }
+    }
+
+    fn push_json(&mut self, json: &str) {
+        self.current.push(Data::Json(json.to_owned()));
     }
 
     fn push_string(&mut self, text: &str) {
@@ -159,7 +177,7 @@ impl Output for DataBuilder {
         self.end(Data::Array);
     }
 
-    fn start_struct(&mut self, length: usize, _: bool) {
+    fn start_struct(&mut self, length: usize) {
         self.start(length);
     }
 

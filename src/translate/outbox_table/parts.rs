@@ -65,7 +65,12 @@ impl OutboxTableBuilder<'_> {
                 ChangeRecords::empty(&topic, source)
             },
             fields: self.row_fields((relation, facts), plan, payload)?,
-            router: EventRouter::new(self.router.settings(), self.expansion, self.expansion_limit),
+            router: EventRouter::new(
+                self.router.settings(),
+                self.expansion,
+                self.expansion_limit,
+                &self.converters.value,
+            ),
             pipeline: Pipeline::new(chain, self.converters),
         })))
     }

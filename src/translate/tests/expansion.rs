@@ -30,12 +30,47 @@ fn direct_json_equals_the_converted_value() {
                 CONTENT,
                 r#"{"a":[{"b":1},{"c":2}]}"#,
                 r#"{"a":[{"b":1},{"b":"x"}]}"#,
+                r#"{"a":[1,2.5],"b":12345678901234567.89,"c":1e400}"#,
+                r#"[{"a":null},1]"#,
+                "null",
                 "text",
             ] {
                 // This compares the two paths.
                 record(expanding(schemas, placements), content);
             }
         }
+    }
+}
+
+#[test]
+fn valid_json_stays_json_without_schemas() {
+    for content in [
+        r#"{"a":[1,"x"],"b":12345678901234567.89}"#,
+        "[1,2.5]",
+        "null",
+    ] {
+        let record = record(expanding(false, "kind:header"), content);
+        assert_eq!(record, format!("orders|7|{content}|id=7,kind=paid "));
+    }
+}
+
+#[test]
+fn message_whose_payload_no_schema_fits_is_sent() {
+    let content = br#"{"id":"e-1","kind":"paid","unused":[1,"x"],"content":{"a":[1,"x"]}}"#;
+    let event = Event::Message(EventMessage {
+        prefix: "outbox",
+        content,
+    });
+
+    for (schemas, expected) in [
+        (false, r#"|{"a":[1,"x"]}|"#),
+        (
+            true,
+            r#"|{"schema":{"type":"string","optional":true},"payload":"{\"a\":[1,\"x\"]}"}|"#,
+        ),
+    ] {
+        let record = describe(&mut translator(expanding(schemas, "kind:header")), &event);
+        assert!(record.contains(expected), "{record}");
     }
 }
 

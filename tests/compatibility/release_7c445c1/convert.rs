@@ -76,6 +76,7 @@ enumeration!(Data {
     Array(Vec<Data>),
     Map(Vec<(String, Data)>),
     Struct(Vec<Data>),
+    Json(String),
 });
 implements!(Data: Clone + Debug + From<&'static str> + PartialEq + Send + Sync);
 const_fn!(Data::is_null(this: &Data) -> bool);
@@ -115,7 +116,6 @@ structure!(Expansion {
 });
 implements!(Expansion: Copy + Debug + Default + Eq + Send + Sync);
 function!(Expansion::expand(this: &Expansion, text: &str) -> Result<(Schema, Data), WhyNot>);
-function!(Expansion::decode(this: &Expansion, content: &[u8]) -> Result<(Schema, Data), WhyNot>);
 
 structure!(Field { name: Arc<str>, schema: Schema });
 implements!(Field: Clone + Debug + PartialEq + Send + Sync);

@@ -191,7 +191,8 @@ impl<'d> Datum<'d> {
             (_, Data::Float32(value)) => Self::Float(*value),
             (_, Data::Float64(value)) => Self::Double(*value),
             (_, Data::Decimal(value)) => Self::Decimal(value),
-            (_, Data::Text(text)) => Self::Text(text.into()),
+            (Kind::Float64, Data::Json(number)) => Self::Number(number),
+            (_, Data::Text(text) | Data::Json(text)) => Self::Text(text.into()),
             (_, Data::Bytes(bytes)) => Self::Bytes(bytes),
             (kind, Data::Array(items)) => {
                 let element: &Schema = if let Kind::Array(it) = kind {

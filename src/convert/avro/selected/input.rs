@@ -96,7 +96,7 @@ impl Input {
         limit.check(text.as_bytes())?;
 
         let infer = || -> Result<Schema, ExpansionFailure> {
-            expansion.read(&text, limit)?.to_schema(name)
+            Ok(expansion.read(&text, limit)?.to_schema(name)?)
         };
         let exact = match needs_exact_schema.then(infer) {
             Some(Ok(schema)) => Some(schema),

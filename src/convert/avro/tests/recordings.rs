@@ -89,6 +89,15 @@ fn payloads_have_the_recorded_schemas_and_bytes() {
     let mut recordings = recordings();
     recordings.retain(|recording| recording["payload_column"].is_object());
     assert!(recordings.len() >= 25);
+
+    // `relay/wal/peek/tests/avro.rs` compares the cases in which outboxd differs.
+    let differences = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/golden/avro-differences.json"
+    );
+    let differences: Json = serde_json::from_slice(&std::fs::read(differences).unwrap()).unwrap();
+    recordings.retain(|recording| differences[recording["name"].as_str().unwrap()].is_null());
+
     for recording in recordings {
         let name = &recording["name"];
         let versions = recording["subjects_before"]["outbox.event.order-value"].as_array();

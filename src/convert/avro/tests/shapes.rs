@@ -7,7 +7,7 @@ use crate::convert::avro::shape::Scan;
 use crate::convert::{EmptyArrays, FieldNames, NullMembers};
 
 /// Scalars of every type, and some that are not valid JSON.
-const SCALARS: [&str; 24] = [
+const SCALARS: [&str; 25] = [
     "null",
     "null",
     "true",
@@ -19,6 +19,7 @@ const SCALARS: [&str; 24] = [
     "2147483648",
     "-1.5e3",
     "1E400",
+    "12345678901234567.89",
     "9223372036854775808",
     "01",
     "1.",

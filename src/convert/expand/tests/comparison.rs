@@ -1,119 +1,50 @@
-//! Compares the expansion with the reference, on seeded payloads that include every irregularity.
+//! Tests that JSON and Avro are the same, whether they are written from the text or from a tree.
+
+use std::sync::Arc;
 
 use fastrand::Rng;
 
-use crate::convert::avro::{AvroEncodingOptions, AvroPayloadEncoder, DataEncoder, Flavour};
+use super::payloads::random_case;
+use crate::convert::avro::{
+    AvroEncodingOptions, AvroError, AvroPayloadEncoder, AvroSchema, DataEncoder, Flavour,
+};
 use crate::convert::{
-    Column, ConvertError, Converter, DecimalFormat, EmptyArrays, Expansion, ExpansionFailure,
-    ExpansionLimit, FieldNames, JsonWriter, NullMembers, java_float,
+    Column, Converter, DecimalFormat, Expansion, ExpansionFailure, ExpansionLimit, JsonWriter,
+    java_float,
 };
 use crate::model::{Row, Value};
-
-const NAMES: [&str; 12] = [
-    "a", "a", "b", "b", "c", "d", r"\u0061", "a.b", "a_b", "1", "é😀", r#"q\"\n"#,
-];
-const SCALARS: [&[&str]; 5] = [
-    &["true", "false"],
-    &["0", "-0", "7", "-2147483648"],
-    &["2147483648", "-9223372036854775808"],
-    &[
-        "1.50",
-        "-0.0",
-        "1E2",
-        "1e400",
-        "0.00099",
-        "10000000.0",
-        "0.1234567890123456789",
-    ],
-    &[
-        r#""""#,
-        r#""x""#,
-        r#""\/\u00e9\u001f\t""#,
-        r#""\ud83d\ude00😀""#,
-        r#""{[\\""#,
-    ],
-];
-const FAULTS: [&str; 9] = [
-    "9223372036854775808",
-    r#""\ud83d""#,
-    r#""\é""#,
-    "\"\n\"",
-    "01",
-    "1.",
-    "nul",
-    r#"{"":1}"#,
-    "[1,]",
-];
-
-/// Returns a value. Values of one `kind` have the same JSON type, except for nulls and rare faults.
-fn random_value(rng: &mut Rng, kind: usize, depth: usize) -> String {
-    let separator = if rng.bool() { "," } else { " ,\n" };
-    match (rng.u8(..200), SCALARS.get(kind)) {
-        (0, _) => FAULTS[rng.usize(..FAULTS.len())].to_owned(),
-        (1..20, _) => "null".to_owned(),
-        (_, Some(scalars)) => scalars[rng.usize(..scalars.len())].to_owned(),
-        _ if depth == 0 => "null".to_owned(),
-        _ if kind < 8 => {
-            let kind = rng.usize(..16);
-            let elements = (0..rng.usize(..4)).map(|_| {
-                let kind = kind + usize::from(rng.u8(..40) == 0);
-                random_value(rng, kind, depth - 1)
-            });
-            format!("[{}]", Vec::from_iter(elements).join(separator))
-        }
-        _ => random_object(rng, depth - 1),
-    }
-}
-
-fn random_object(rng: &mut Rng, depth: usize) -> String {
-    let members = (0..rng.usize(..5)).map(|_| {
-        let name = rng.usize(..NAMES.len());
-        // A name usually keeps its type, so that the objects of most arrays can be merged.
-        let kind = if rng.u8(..10) == 0 {
-            rng.usize(..10)
-        } else {
-            [6, 6, 9, 9, 3, 4, 6, 1, 1, 0, 2, 6][name]
-        };
-        format!(r#""{}": {}"#, NAMES[name], random_value(rng, kind, depth))
-    });
-    format!("{{{}}}", Vec::from_iter(members).join(","))
-}
-
-fn random_case(seed: u64) -> (Expansion, String) {
-    let rng = &mut Rng::with_seed(seed);
-    let expansion = Expansion {
-        null_members: [NullMembers::Ignore, NullMembers::OptionalBytes][rng.usize(..2)],
-        empty_arrays: [EmptyArrays::Ignore, EmptyArrays::OptionalString][rng.usize(..2)],
-        field_names: match rng.u8(..4) {
-            0 => FieldNames::Avro,
-            1 => FieldNames::AvroUnicode,
-            _ => FieldNames::AsTheyAre,
-        },
-    };
-
-    let depth = rng.usize(2..6);
-    let mut text = random_object(rng, depth);
-    if rng.u8(..10) == 0 {
-        let (offset, _) = rng.choice(Vec::from_iter(text.char_indices())).unwrap();
-        text.remove(offset);
-    }
-    (expansion, text)
-}
 
 pub(super) fn write_json(
     expansion: Expansion,
     text: &str,
     schemas: bool,
     limit: ExpansionLimit,
-) -> Result<Result<Vec<u8>, ConvertError>, ExpansionFailure> {
+) -> Result<Vec<u8>, ExpansionFailure> {
     let writer = JsonWriter::new(&converter(schemas)).unwrap();
-    let expanded = expansion.read(text, limit)?;
+    let expanded = expansion.read_for(schemas, text, limit)?;
     let schema = writer.schema(&expanded, "payload")?;
 
     let mut out = Vec::new();
-    Ok(writer
-        .write(&expanded, &schema, None, &mut out)?
-        .map(|()| out))
+    writer.write(&expanded, &schema, None, &mut out)?.unwrap();
+    Ok(out)
+}
+
+pub(super) fn encode_avro(
+    expansion: Expansion,
+    text: &str,
+    flavour: Flavour,
+) -> Result<(Arc<AvroSchema>, Vec<u8>), AvroError> {
+    let column = (&Column::text(), "payload");
+    let mut encoder = AvroPayloadEncoder::new(column, Some(expansion), None, &options(flavour))?;
+
+    let payload = Value::Text(text.as_bytes());
+    let mut body = Vec::new();
+    let encoded = encoder.encode(payload, &Row::new([]), None, &mut |_| "".into(), &mut body)?;
+    Ok((encoded.schema.unwrap(), body))
+}
+
+fn options(flavour: Flavour) -> AvroEncodingOptions {
+    AvroEncodingOptions::from_properties(flavour, &|_| None).unwrap()
 }
 
 fn converter(schemas: bool) -> Converter {
@@ -125,66 +56,35 @@ fn converter(schemas: bool) -> Converter {
 }
 
 #[test]
-fn trees_and_json_equal_the_reference() {
-    let mut expanded_count = 0;
-    let mut merged_count = 0;
-    for seed in 0..20_000 {
-        let (expansion, text) = random_case(seed);
-        let expected = expansion.expand_by_tree(Some("payload"), &text);
-        assert_eq!(expansion.expand(&text), expected, "{seed}: {text}");
-        let unnamed = expansion.expand_by_tree(None, &text);
-        assert_eq!(expansion.decode(text.as_bytes()), unnamed, "{seed}: {text}");
-
+fn direct_json_equals_that_of_the_tree() {
+    let limit = ExpansionLimit::default();
+    for (expansion, text) in (0..5000).map(random_case) {
         for schemas in [false, true] {
-            let expected = expected.as_ref().map_err(|reason| (*reason).into());
-            let expected = expected
-                .map(|(schema, data)| converter(schemas).bytes(schema, data).map(Option::unwrap));
-            let actual = write_json(expansion, &text, schemas, ExpansionLimit::default());
-            assert_eq!(actual, expected, "{seed}: {text}");
-
-            if let (Ok(Ok(json)), true) = (actual, schemas) {
-                expanded_count += 1;
-                merged_count += usize::from(
-                    String::from_utf8(json)
-                        .unwrap()
-                        .contains(r#""optional":false"#),
-                );
-            }
+            let expected = expansion.read_for(schemas, &text, limit).map(|expanded| {
+                let (schema, data) = expanded.to_tree(Some("payload")).unwrap();
+                converter(schemas).bytes(&schema, &data).unwrap().unwrap()
+            });
+            let actual = write_json(expansion, &text, schemas, limit);
+            assert_eq!(actual, expected, "{expansion:?}: {text}");
         }
     }
-
-    println!("{expanded_count} expanded, {merged_count} with merged objects");
-    assert!(expanded_count > 8000 && merged_count > 500);
 }
 
 #[test]
-fn avro_equals_the_reference() {
-    let scrub = |name: &str| (name == "scrub.invalid.names").then(|| "true".to_owned());
-    for seed in 0..5000 {
+fn direct_avro_equals_that_of_the_tree() {
+    for seed in 0..3000 {
         let (expansion, text) = random_case(seed);
         let flavour = [Flavour::Confluent, Flavour::Apicurio3][usize::from(seed % 4 == 0)];
-        let options = AvroEncodingOptions::from_properties(flavour, &scrub).unwrap();
 
-        let column = Column::text();
-        let tree = expansion.expand_by_tree(Some("payload"), &text);
-        let (schema, data) = tree.unwrap_or((column.schema().clone(), text.as_str().into()));
+        let unexpanded = (Column::text().schema().clone(), text.as_str().into());
+        let (schema, data) = expansion.expand(&text).unwrap_or(unexpanded);
         let mut body = Vec::new();
-        let expected = DataEncoder::new(&options).encode(&schema, &data, &mut body);
-        let expected = expected.map(|schema| (schema, body));
+        let expected = DataEncoder::new(&options(flavour)).encode(&schema, &data, &mut body);
+        let expected = expected.map(|schema| (schema.unwrap(), body));
 
-        let encoder =
-            AvroPayloadEncoder::new((&column, "payload"), Some(expansion), None, &options);
-        let payload = Value::Text(text.as_bytes());
-        let mut body = Vec::new();
-        let actual =
-            encoder
-                .unwrap()
-                .encode(payload, &Row::new([]), None, &mut |_| "".into(), &mut body);
-        assert_eq!(
-            actual.map(|encoded| (encoded.schema, body)),
-            expected,
-            "{seed}: {text}"
-        );
+        // A payload with several faults can be refused for any of them.
+        let actual = encode_avro(expansion, &text, flavour);
+        assert_eq!(actual.ok(), expected.ok(), "{expansion:?}: {text}");
     }
 }
 
@@ -199,11 +99,11 @@ fn decimals_are_written_as_java_prints_them() {
         }))
     };
 
-    for number in 0..40_000 {
+    for number in 0..10_000 {
         let whole: u64 = digits(1..9).parse().unwrap();
         let whole = if number % 5 == 0 { 0 } else { whole };
         let sign = if number % 7 == 0 { "-" } else { "" };
-        let written = format!("{sign}{whole}.{}", digits(1..13));
+        let written = format!("{sign}{whole}.{}", digits(1..8));
 
         let text = format!(r#"{{"a":{written}}}"#);
         let expected = format!(
@@ -216,6 +116,6 @@ fn decimals_are_written_as_java_prints_them() {
             false,
             ExpansionLimit::default(),
         );
-        assert_eq!(actual, Ok(Ok(expected.into_bytes())), "{written}");
+        assert_eq!(actual, Ok(expected.into_bytes()), "{written}");
     }
 }

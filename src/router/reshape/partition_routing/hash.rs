@@ -44,7 +44,10 @@ fn hash_code(schema: &Schema, data: &Data) -> Option<i32> {
         Data::Float32(number) => number.to_bits().cast_signed(),
         Data::Float64(number) => fold_halves(number.to_bits().cast_signed()),
         Data::Decimal(decimal) => hash_decimal(decimal),
-        Data::Text(text) => polynomial(0, text.encode_utf16().map(i32::from)),
+        Data::Json(number) if schema.kind == Kind::Float64 => {
+            hash_code(schema, &Data::Float64(number.parse().ok()?))?
+        }
+        Data::Text(text) | Data::Json(text) => polynomial(0, text.encode_utf16().map(i32::from)),
         // A binary column's value is a `ByteBuffer`, which is hashed from its end.
         Data::Bytes(bytes) if schema.name.is_none() => {
             polynomial(1, bytes.iter().rev().map(|byte| byte.cast_signed().into()))

@@ -40,7 +40,8 @@ async fn assert_matches_recordings(is_included: impl Fn(&str) -> bool) {
 
 /// Runs a case, and returns its differences from the recording.
 async fn replay(name: &str) -> Option<String> {
-    let case = Case::from_file(&golden_dir().join(format!("avro/{name}.json")));
+    let mut case = Case::from_file(&golden_dir().join(format!("avro/{name}.json")));
+    compare::apply_avro_differences(&mut case.recording);
     let recording = &case.recording;
     let registry = SchemaRegistry::shared();
     let database = TestDatabase::empty(Services::shared()).await;

@@ -57,6 +57,7 @@ async fn start_mock_registry(ids: SchemaIds) -> String {
 async fn stored_streams_give_the_records_of_apicurio() {
     let mut diffs = Vec::new();
     for (case, mut recording) in read_stored_cases("pgoutput-avro.jsonl", "avro") {
+        compare::apply_avro_differences(&mut recording);
         let url = start_mock_registry(recorded_ids(&recording)).await;
         for value in recording["connector"].as_object_mut().unwrap().values_mut() {
             *value = value
