@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::dialect::SqlFlavour;
 use super::field::SurveyedField;
 use super::message::MessageColumns;
 use super::role::InferredRole;
@@ -42,9 +43,7 @@ impl CandidateTable<'_> {
                     .explain(format!("Rows are sent in this order: {reason}."))
                     .explain_all(self.order_warning())
             }
-            None => Setting::note(
-                "No column records the order in which rows were written, so they are sent in the order of that key.",
-            ),
+            None => Setting::note("No column records the order in which rows were written."),
         };
         let created = self
             .created()
@@ -58,6 +57,11 @@ impl CandidateTable<'_> {
 
     /// Returns a warning if sampled rows of one key have the same place in the order.
     pub(crate) fn order_warning(&self) -> Option<String> {
+        if self.dialect == SqlFlavour::Postgres.into() {
+            // The order of writing breaks the ties.
+            return None;
+        }
+
         let (fields, _) = self.order()?;
         let (key, ties) = (self.key_field()?, self.count_ties(&fields));
         let names = Vec::from_iter(fields.iter().map(|field| field.name.as_str()));

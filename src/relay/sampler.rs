@@ -183,9 +183,12 @@ fn select_delivered(table: &SelectedRows) -> RowSelection {
         ]
         .contains(&kind)
     });
+    let columns = order
+        .iter()
+        .filter(|name| is_chronological && *name != RowSelection::WRITE_ORDER);
     RowSelection {
         conditions: Vec::from_iter(table.delivered_condition.clone()),
-        order_by: order.iter().filter(|_| is_chronological).cloned().collect(),
+        order_by: columns.cloned().collect(),
     }
 }
 

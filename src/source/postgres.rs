@@ -23,6 +23,7 @@ mod slot_rows;
 mod slot_server;
 mod stream;
 mod version;
+mod write_order;
 
 #[allow(deprecated)]
 pub use crate::compat::postgres::{create_slot, publication_comment, view_slot};

@@ -13,6 +13,7 @@ pub use catalog::{
     CapturedTable, Generated, HiddenRows, OutboxColumn, OutboxFacts, Partition, RowSecurity,
     Storage,
 };
+pub(in crate::source) use creation_time::CREATED_NAMES;
 pub use fetch_size::FetchSize;
 pub(in crate::source) use ordered_batch::OrderedBatch;
 pub(in crate::source) use reader::TextVisitor;

@@ -25,6 +25,7 @@ mod refusals;
 pub mod relay;
 pub mod source;
 mod states;
+mod stored_order;
 mod visibility;
 pub mod writer;
 

@@ -13,8 +13,26 @@ use super::outboxd::CommandOutput;
 use super::services::{Services, postgres_version};
 use super::{WAIT_TIMEOUT, eventually, sleep_poll_interval, topic};
 
-/// The DDL of the example outbox table, as shipped to users.
-pub const OUTBOX_DDL: &str = include_str!("../../sql/outbox.sql");
+/// The DDL of the example tables, as shipped to users.
+pub const EXAMPLE_DDL: &str = include_str!("../../sql/outbox.sql");
+/// The same tables without the identity column, which most applications' outboxes lack.
+pub const OUTBOX_DDL: &str = "
+CREATE TABLE IF NOT EXISTS public.claims (
+    id         text PRIMARY KEY,
+    amount     numeric(12, 2) NOT NULL,
+    currency   text NOT NULL,
+    status     text NOT NULL DEFAULT 'submitted',
+    created_at timestamptz NOT NULL DEFAULT now()
+);
+CREATE TABLE IF NOT EXISTS public.outbox (
+    id             uuid PRIMARY KEY,
+    aggregate_type text NOT NULL,
+    aggregate_id   text NOT NULL,
+    type           text NOT NULL,
+    payload        jsonb,
+    created_at     timestamptz NOT NULL DEFAULT now()
+);
+";
 
 /// Executes SQL that returns no rows. Panics on error.
 pub async fn execute(session: &Client, sql: &str) {
@@ -35,7 +53,7 @@ pub struct TestDatabase {
 }
 
 impl TestDatabase {
-    /// Creates a database with the example outbox table.
+    /// Creates a database with the tables of [`OUTBOX_DDL`].
     pub async fn with_outbox(services: Services) -> Self {
         let database = Self::empty(services).await;
         database.execute(OUTBOX_DDL).await;

@@ -31,7 +31,7 @@ fn ties_within_a_key_cause_a_warning() {
         let mut survey = survey(COLUMNS, rows);
         // Both ends of a small table are the same rows.
         survey.rows.extend_from_within(..);
-        let warning = CandidateTable::new(&survey, SqlFlavour::Postgres).order_warning();
+        let warning = CandidateTable::new(&survey, SqlFlavour::SqlServer).order_warning();
         let start = warning
             .as_deref()
             .and_then(|it| it.split(" the same").next());

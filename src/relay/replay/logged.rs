@@ -9,7 +9,7 @@ use crate::model::key_id;
 use crate::relay::error::Failure;
 use crate::relay::event::{ChangeReader, translation};
 use crate::relay::wal::partition_topics::check_partition_topics;
-use crate::relay::wal::row_order::{RowOrder, describe_guesses, time_column};
+use crate::relay::wal::row_order::{RowOrder, creation_time, describe_guesses, event_time};
 use crate::source::poll::interface::PollSource;
 use crate::source::postgres::{Database, PublicationFacts, RowReader};
 use crate::source::table::{OutboxFacts, RowSelection};
@@ -38,19 +38,21 @@ pub(super) async fn find(config: &PostgresSettings, filter: &Selection) -> Resul
         }
     }
 
+    let creation_times = stream.tables.iter();
+    let creation_times = Vec::from_iter(creation_times.map(|outbox| creation_time(config, outbox)));
     let tables = stream.tables.into_iter();
     let tables = tables.map(|outbox| select_rows(config, filter, outbox, publication, &translator));
     let mut tables: Vec<SelectedRows> = tables.collect::<Result<_, _>>()?;
     let reader = Box::new(RowReader::begin_current(database).await?);
     let mut guesses = Vec::new();
-    for rows in &mut tables {
+    for (rows, created) in tables.iter_mut().zip(creation_times) {
         let facts = order_facts.remove(&rows.table.relation.id);
         let order = RowOrder::for_rows(
             &*reader,
             (&rows.table, &rows.selection),
             &config.source.snapshot_order,
             facts.unwrap_or_default(),
-            rows.time_column.as_deref(),
+            created.or(filter.time_column.clone()).as_deref(),
         )
         .await?;
         rows.selection.order_by = order.order_by;
@@ -81,7 +83,8 @@ fn select_rows(
     };
 
     let configured = filter.time_column.clone();
-    let time_column = configured.or_else(|| time_column(config, &outbox));
+    let time_column = configured.or_else(|| event_time(config, &outbox));
+    let time_column = time_column.or_else(|| outbox.sole_timestamp_column());
     let columns = SelectionColumns {
         id,
         key,

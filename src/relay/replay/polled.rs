@@ -39,7 +39,7 @@ pub(super) async fn find(config: PollConfig<'_>, selection: &Selection) -> Resul
             table: table.table().clone(),
             selection: RowSelection {
                 conditions,
-                order_by: table.order_columns().into_iter().map(Into::into).collect(),
+                order_by: table.selection_order(),
             },
             time_column: columns.time.map(str::to_owned),
             delivered_condition: Some(session.delivered_condition(table)),

@@ -39,54 +39,30 @@ impl RowOrder {
         time_column: Option<&str>,
     ) -> Self {
         let sequence = facts.sequence_column.as_deref();
-        let (transaction, statement) = (OrderFacts::TRANSACTION, OrderFacts::STATEMENT);
-        let (keys, guess) = match (sequence, time_column) {
-            _ if !configured.is_empty() => (configured.iter().map(String::as_str).collect(), None),
-            _ if facts.has_commit_times && !facts.has_updates => {
-                // A restore or a rewrite gives all rows one commit time and one statement.
-                let within_transaction = sequence.or(time_column);
-                let keys = [OrderFacts::COMMIT].into_iter().chain(within_transaction);
-                (keys.chain([statement]).collect(), None)
-            }
-            (Some(sequence), _) => (vec![sequence], None),
-            (None, Some(time)) if facts.has_updates => (
-                vec![time, transaction, statement],
-                Some(format!("column {time}")),
-            ),
-            (None, time) => {
-                let keys = [transaction].into_iter().chain(time).chain([statement]);
-                (keys.collect(), Some("transaction ids".to_owned()))
-            }
-        };
-        Self {
-            order_by: keys.into_iter().map(str::to_owned).collect(),
-            is_recorded: guess.is_none() || time_column.is_some(),
-            guess,
-        }
-    }
+        let has_commit_order = facts.has_commit_times && !facts.has_updates;
 
-    /// Returns the configured order, or else the best one that an index has, or else the physical one.
-    pub(super) fn without_sorting(
-        configured: &[String],
-        facts: &OrderFacts,
-        time_column: Option<&str>,
-    ) -> Self {
-        let mut columns = facts
-            .sequence_column
-            .as_deref()
-            .into_iter()
-            .chain(time_column);
-        let indexed = columns.find(|column| facts.indexed_columns.iter().any(|it| it == column));
-        let order_by = match indexed {
-            Some(column) if configured.is_empty() => {
-                vec![column.to_owned(), OrderFacts::INDEX.to_owned()]
-            }
-            _ => configured.to_vec(),
-        };
+        let mut order_by = configured.to_vec();
+        if configured.is_empty() {
+            // A restore or a rewrite gives all rows one commit time, so the column still follows.
+            let keys = [
+                has_commit_order.then_some(OrderFacts::COMMIT),
+                sequence.or(time_column),
+            ];
+            order_by.extend(keys.into_iter().flatten().map(str::to_owned));
+        }
+        let is_recorded = !order_by.is_empty();
+        if !configured.is_empty() || sequence.is_none() {
+            order_by.push(RowSelection::WRITE_ORDER.to_owned());
+        }
+
+        let is_exact = !configured.is_empty() || has_commit_order || sequence.is_some();
+        let basis = time_column.map_or("transaction ids".to_owned(), |time| {
+            format!("column {time}")
+        });
         Self {
-            is_recorded: !order_by.is_empty(),
             order_by,
-            guess: None,
+            guess: (!is_exact).then_some(basis),
+            is_recorded,
         }
     }
 
@@ -96,46 +72,47 @@ impl RowOrder {
     }
 }
 
-/// Returns the column that has the creation time of an outbox's rows.
-pub(in crate::relay) fn time_column(
+/// Returns the column by which an outbox's rows are sorted if no sequence numbers them.
+pub(in crate::relay) fn creation_time(
+    config: &PostgresSettings,
+    outbox: &OutboxFacts,
+) -> Option<String> {
+    let event_time = event_time(config, outbox);
+    outbox
+        .to_table()
+        .creation_time_column(event_time.as_deref())
+}
+
+/// Returns the column that has the time of an outbox's events, if the router has one.
+pub(in crate::relay) fn event_time(
     config: &PostgresSettings,
     outbox: &OutboxFacts,
 ) -> Option<String> {
     let router = config.router.with_detected_columns(&outbox.relation());
     let is_routed = !config.source.tables.is_unrouted(&outbox.table.name);
-    let configured = router.timestamp_column.clone().filter(|_| is_routed);
-    configured.or_else(|| outbox.sole_timestamp_column())
+    router.timestamp_column.clone().filter(|_| is_routed)
 }
 
-/// Returns the one warning for a snapshot's tables whose order is not recorded, or not indexed. Without
+/// Returns the one warning for a snapshot's tables whose order is not recorded. Without
 /// the router, a row is the state of its key, so it has no order to keep.
 pub(super) fn describe_lack_of_order(
     config: &PostgresSettings,
     mut tables: Vec<&TableName>,
-    needs_index: bool,
 ) -> Option<Finding> {
     tables.retain(|table| !config.source.tables.is_unrouted(table));
     if tables.is_empty() {
         return None;
     }
 
-    let names = list_names(tables);
-    let (lack, fix) = if needs_index {
-        (
-            format!(
-                "The rows of {names} are too many to sort, and no index has the order in which they were written"
-            ),
-            "before the snapshot, create an ascending index on only a serial column or the creation time",
-        )
-    } else {
-        (
-            format!("No column records the order in which the rows of {names} were written"),
-            "if a column increases with each event of a key, name it in outboxd.snapshot.order.by",
-        )
-    };
     Some(Finding::warning(
-        format!("{lack}, so the snapshot may send a key's existing events out of order."),
-        advice(fix),
+        format!(
+            "No column records the order in which the rows of {} were written, so the snapshot may send a \
+             key's existing events out of order.",
+            list_names(tables)
+        ),
+        advice(
+            "if a column increases with each event of a key, name it in outboxd.snapshot.order.by",
+        ),
     ))
 }
 
@@ -159,78 +136,31 @@ mod tests {
     #[test]
     fn best_available_order_is_chosen() {
         let commit = OrderFacts::COMMIT;
+        let written = RowSelection::WRITE_ORDER;
         // Commit times, updates, sequence column, time column; the order, and whether it is a guess.
-        for (has_commit_times, has_updates, sequence, time, expected, is_guess) in [
-            (
-                true,
-                false,
-                Some("n"),
-                None,
-                vec![commit, "n", "cmin"],
-                false,
-            ),
-            (
-                true,
-                false,
-                None,
-                Some("at"),
-                vec![commit, "at", "cmin"],
-                false,
-            ),
+        #[rustfmt::skip]
+        let cases = [
+            (true, false, Some("n"), None, vec![commit, "n"], false),
+            (true, false, None, Some("at"), vec![commit, "at", written], false),
             (true, true, Some("n"), Some("at"), vec!["n"], false),
-            (
-                false,
-                false,
-                None,
-                Some("at"),
-                vec!["xmin", "at", "cmin"],
-                true,
-            ),
-            (true, true, None, None, vec!["xmin", "cmin"], true),
-            (
-                false,
-                true,
-                None,
-                Some("at"),
-                vec!["at", "xmin", "cmin"],
-                true,
-            ),
-        ] {
+            (false, false, None, Some("at"), vec!["at", written], true),
+            (false, true, None, Some("at"), vec!["at", written], true),
+            (true, true, None, None, vec![written], true),
+        ];
+        for (has_commit_times, has_updates, sequence, time, expected, is_guess) in cases {
             let facts = OrderFacts {
                 has_commit_times,
                 has_updates,
                 sequence_column: sequence.map(str::to_owned),
-                ..OrderFacts::default()
             };
             let order = RowOrder::choose(&[], &facts, time);
             assert_eq!(order.order_by, expected, "{facts:?}");
             assert_eq!(order.guess.is_some(), is_guess, "{facts:?}");
             assert_eq!(order.is_recorded, !is_guess || time.is_some(), "{facts:?}");
+
             let configured = RowOrder::choose(&["version".to_owned()], &facts, time);
-            assert_eq!(configured.order_by, ["version"]);
+            assert_eq!(configured.order_by, ["version", written]);
             assert_eq!(configured.guess, None);
-        }
-    }
-
-    #[test]
-    fn without_sorting_only_an_index_on_the_sequence_or_the_time_gives_an_order() {
-        let index = OrderFacts::INDEX;
-        for (indexed, expected) in [
-            (vec!["id", "at", "n"], vec!["n", index]),
-            (vec!["id", "at"], vec!["at", index]),
-            (vec!["id"], vec![]),
-        ] {
-            let facts = OrderFacts {
-                sequence_column: Some("n".to_owned()),
-                indexed_columns: indexed.into_iter().map(str::to_owned).collect(),
-                ..OrderFacts::default()
-            };
-            let order = RowOrder::without_sorting(&[], &facts, Some("at"));
-            assert_eq!(order.order_by, expected);
-            assert_eq!(order.is_recorded, !expected.is_empty());
-
-            let configured = RowOrder::without_sorting(&["version".to_owned()], &facts, Some("at"));
-            assert_eq!(configured.order_by, ["version"]);
         }
     }
 }

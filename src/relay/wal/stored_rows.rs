@@ -13,7 +13,7 @@ pub(crate) use forecast::check_existing_rows;
 pub(super) use method::{ReadMethod, SpaceLimit};
 pub(super) use watch::ReaderWatch;
 
-use super::row_order::{RowOrder, describe_lack_of_order, time_column};
+use super::row_order::{RowOrder, creation_time, describe_lack_of_order};
 use crate::config::PostgresSettings;
 use crate::model::{format_size, quantity};
 use crate::relay::error::Failure;
@@ -62,7 +62,7 @@ impl<'r> StoredRows<'r> {
             reader.prepare_to_hold(ids.len()).await?;
         } else {
             tracing::info!(
-                "Snapshot: reading {} in {} in one transaction, without a sorted copy on the server.",
+                "Snapshot: reading {} in {} in one transaction, without a copy on the server.",
                 format_size(size.bytes),
                 quantity(ids.len(), "table", "tables")
             );
@@ -80,9 +80,7 @@ impl<'r> StoredRows<'r> {
                 unordered.push(rows.table.name());
             }
         }
-        if let Some(warning) =
-            describe_lack_of_order(config, unordered, method == ReadMethod::OneTransaction)
-        {
+        if let Some(warning) = describe_lack_of_order(config, unordered) {
             tracing::warn!("{warning}.");
         }
 
@@ -124,12 +122,11 @@ impl<'r> StoredRows<'r> {
 
     /// Makes a refusal to sort permanent. Each retry would fill the server's temporary space again.
     fn explain(&self, error: Failure) -> Failure {
-        let is_sorting =
-            self.open_transaction.is_some() && !self.config.source.snapshot_order.is_empty();
+        let is_sorting = self.open_transaction.is_some();
         match error.into_postgres() {
             Ok(error) if is_sorting && error.is_lack_of_space() => Failure::Unusable(format!(
-                "the server has no space to sort the rows by outboxd.snapshot.order.by ({error}); create an index \
-                 on those columns, or remove the option"
+                "the server has no temporary space to sort the existing rows ({error}); give it more space, or \
+                 create an index on the serial column, the creation time or the columns of outboxd.snapshot.order.by"
             )),
             Ok(error) => error.into(),
             Err(other) => other,
@@ -151,16 +148,18 @@ pub(super) async fn order_rows(
     let mut is_ordered = Vec::new();
     for rows in outboxes {
         let facts = facts.remove(&rows.outbox.table.id).unwrap_or_default();
-        let time = time_column(config, rows.outbox);
-        let order = match method {
-            ReadMethod::Held => {
-                let selected = (&rows.table, &rows.selection);
-                RowOrder::for_rows(reader, selected, configured, facts, time.as_deref()).await?
-            }
-            ReadMethod::OneTransaction => {
-                RowOrder::without_sorting(configured, &facts, time.as_deref())
-            }
-        };
+
+        // Without the router, rows have no order to keep, so a large table is not worth sorting.
+        let is_unrouted = config.source.tables.is_unrouted(rows.table.name());
+        if is_unrouted && method == ReadMethod::OneTransaction && configured.is_empty() {
+            is_ordered.push(true);
+            continue;
+        }
+
+        let time = creation_time(config, rows.outbox);
+        let selected = (&rows.table, &rows.selection);
+        let order =
+            RowOrder::for_rows(reader, selected, configured, facts, time.as_deref()).await?;
         is_ordered.push(order.is_recorded);
         rows.selection.order_by = order.order_by;
     }

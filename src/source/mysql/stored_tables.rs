@@ -45,7 +45,7 @@ pub(super) async fn row_order(
     let layout = Layout::load(connection, table.name()).await?;
     let properties = ColumnProperties {
         unique_keys: layout.unique_keys(),
-        with_default: Vec::new(),
+        ..ColumnProperties::default()
     };
     let options = QueueOptions {
         // Replay does not mark rows.

@@ -1,4 +1,5 @@
-//! The read strategy for a database that has snapshots, but cannot tell when a row was committed.
+//! The read strategy for a database that has snapshots, but cannot tell when a row was committed, and
+//! for rows whose order no index has.
 //!
 //! One statement lists the identities of the oldest pending rows, and several reads fetch them. All
 //! of these rows were committed when they were listed, so none can overtake an earlier row of its
@@ -18,8 +19,8 @@ const LIFETIME_FACTOR: u32 = 10;
 
 const GROWTH_FACTOR: usize = 4;
 
-/// The part of a batch's byte limit that allows one listed row, which is far smaller (rule R5).
-const BYTES_PER_ROW: usize = 256;
+/// The part of a batch's byte limit that allows one listed row, which is smaller (rule R5).
+const BYTES_PER_ROW: usize = 128;
 
 /// Pending rows that have been listed, in delivery order.
 #[derive(Debug)]
@@ -43,6 +44,17 @@ impl Listing {
             rows: rows.into(),
             size,
             ends: clock::now() + lifetime,
+        }
+    }
+
+    /// Creates an empty list for a backlog that a read of `limit` rows has found. Its successor is long,
+    /// because each list costs a sort of the backlog.
+    pub(in crate::source) fn for_backlog(limit: usize) -> Self {
+        Self {
+            rows: VecDeque::new(),
+            size: limit * GROWTH_FACTOR,
+            is_full: true,
+            ends: clock::now(),
         }
     }
 

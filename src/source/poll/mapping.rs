@@ -26,7 +26,7 @@ pub(in crate::source) use zones::{ColumnZone, ZoneBasis};
 
 use super::{DefaultRow, FailingRows, Keep, PolledRow};
 use crate::model::{Column, KeySource, MappingOptions, Predicate, Relation, TableName, TypeOid};
-use crate::source::table::Table;
+use crate::source::table::{RowSelection, Table};
 use guards::StateGuards;
 use keys::RowKeys;
 use states::RowStates;
@@ -84,6 +84,10 @@ pub(crate) struct ColumnProperties {
     pub(in crate::source) unique_keys: Vec<Vec<String>>,
     /// Columns that have a default other than NULL or false.
     pub(in crate::source) with_default: Vec<String>,
+    /// Whether the database knows in which order the rows of a transaction were written.
+    pub(in crate::source) has_write_order: bool,
+    /// The columns in which such a database numbers the rows one by one.
+    pub(in crate::source) sequences: Vec<String>,
 }
 
 /// The column that marks a row as delivered.
@@ -228,7 +232,17 @@ impl TableMapping {
         self.column_name(self.order_index)
     }
 
-    /// Returns all columns that determine the read order.
+    /// Returns the order in which rows are sent, for [`RowSelection::order_by`].
+    pub(crate) fn selection_order(&self) -> Vec<String> {
+        let mut names = self.order_columns();
+        if let Some(count) = self.keys.write_order_after {
+            names.truncate(count);
+            names.push(RowSelection::WRITE_ORDER);
+        }
+        names.into_iter().map(str::to_owned).collect()
+    }
+
+    /// Returns the columns of an index that has the rows in order, and without ties.
     pub(crate) fn order_columns(&self) -> Vec<&str> {
         let others = self.keys.order.iter().skip(1);
         let others = others.map(|index| self.column_name(*index));

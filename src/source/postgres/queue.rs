@@ -32,6 +32,7 @@ mod inspect;
 mod instances;
 mod lease;
 mod lease_table;
+mod listed_rows;
 mod open_transactions;
 mod ordered_rows;
 mod peers;

@@ -36,6 +36,17 @@ impl<'t> QueueSql<'t> {
         self.column_list(self.mapping.order_columns())
     }
 
+    /// Returns the expressions in whose order the rows are sent.
+    pub(in crate::source) fn sort_keys(&self) -> Vec<String> {
+        let columns = self.mapping.order_columns().into_iter();
+        let mut keys = Vec::from_iter(columns.map(|name| self.dialect.quote(name)));
+        if let Some(count) = self.mapping.keys.write_order_after {
+            keys.truncate(count);
+            keys.extend(self.dialect.write_order(self.mapping, count));
+        }
+        keys
+    }
+
     /// Returns the query for `columns` of the first rows that meet a condition.
     pub(in crate::source) fn first_rows(
         &self,

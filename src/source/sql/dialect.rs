@@ -59,6 +59,12 @@ pub(in crate::source) trait Dialect: Sync {
         format!("({condition}) IS NOT TRUE")
     }
 
+    /// Returns the sort keys for pending rows that tie in the first `count` order columns. Only a
+    /// database that knows the order of writing has any.
+    fn write_order(&self, _table: &TableMapping, _count: usize) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns whether NULL precedes all values in ascending order. This must agree with the
     /// server's `ORDER BY`, or a row could overtake a held one (rule R3).
     fn sorts_nulls_first(&self) -> bool;

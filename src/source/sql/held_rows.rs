@@ -36,8 +36,8 @@ impl QueueSql<'_> {
     fn sorts_up_to(&self, row: &str) -> String {
         let mut items = Vec::new();
         let mut condition = "1 = 1".to_owned();
-        for (index, name) in self.mapping.order_columns().into_iter().enumerate().rev() {
-            let (column, bound) = (self.dialect.quote(name), format!("outboxd_bound_{index}"));
+        for (index, column) in self.sort_keys().into_iter().enumerate().rev() {
+            let bound = format!("outboxd_bound_{index}");
             items.push(format!("{column} AS {bound}"));
             let (null, other) = match self.dialect.sorts_nulls_first() {
                 true => (&column, &bound),

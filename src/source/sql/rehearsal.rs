@@ -60,6 +60,7 @@ pub(in crate::source) async fn rehearse<D: Inspector>(
         new_row,
         columns,
         order: table.keys.order.clone(),
+        has_write_order: table.keys.write_order_after.is_some_and(|count| count > 0),
         implied_options,
     })
 }

@@ -1,7 +1,7 @@
 //! Finds the column with a row's creation time by its type and name.
 
 use super::{OutboxFacts, Table};
-use crate::model::{Column, TypeOid};
+use crate::model::{Column, TypeOid, find_common_name};
 
 impl OutboxFacts {
     /// Returns the table's timestamp column if exactly one can be a row's creation time.
@@ -15,6 +15,56 @@ impl Table {
     pub(crate) fn sole_timestamp_column(&self) -> Option<String> {
         find_sole_timestamp(self.relation.columns.iter())
     }
+
+    /// Returns the column whose time shows best when a row was written.
+    ///
+    /// The server's clock comes first, because an event's own time, which `event_time` names, can be
+    /// backdated.
+    pub(crate) fn creation_time_column(&self, event_time: Option<&str>) -> Option<String> {
+        let columns = &self.relation.columns;
+        let with_default = |clocks: &[&str]| {
+            columns.iter().find(|column| {
+                let default = self.facts.defaults.get(&column.name);
+                let reads_clock = default.is_some_and(|sql| reads_only_clock(sql, clocks));
+                reads_clock && can_be_creation_time(column)
+            })
+        };
+        let stamped = with_default(STATEMENT_CLOCKS).or_else(|| with_default(TRANSACTION_CLOCKS));
+        let named = find_common_name(columns, CREATED_NAMES)
+            .filter(|column| can_be_creation_time(column) || column.type_oid == TypeOid::INT8);
+
+        let name = stamped.map(|column| column.name.as_str()).or(event_time);
+        let name = name.or(named.map(|column| column.name.as_str()));
+        name.map(str::to_owned)
+            .or_else(|| self.sole_timestamp_column())
+    }
+}
+
+/// The conventional names of a creation time, for [`find_common_name`].
+pub(in crate::source) const CREATED_NAMES: &[&str] = &[
+    "createdonutc",
+    "createdatutc",
+    "createdat",
+    "createdon",
+    "created",
+    "occurredonutc",
+    "occurredat",
+    "occurredon",
+    "timestamp",
+];
+
+const STATEMENT_CLOCKS: &[&str] = &["clock_timestamp", "statement_timestamp"];
+const TRANSACTION_CLOCKS: &[&str] = &[
+    "now()",
+    "current_timestamp",
+    "localtimestamp",
+    "transaction_timestamp",
+];
+
+/// Returns whether a default is the time of one of these clocks, and not a period before or after it.
+fn reads_only_clock(default: &str, clocks: &[&str]) -> bool {
+    let default = default.to_lowercase();
+    !default.contains("interval") && clocks.iter().any(|clock| default.contains(clock))
 }
 
 /// Words in a column name that denote a time other than the row's creation.
@@ -54,17 +104,17 @@ fn split_words(name: &str) -> Vec<String> {
     words.map(str::to_lowercase).collect()
 }
 
+fn can_be_creation_time(column: &Column) -> bool {
+    let timestamps = [
+        TypeOid::TIMESTAMP,
+        TypeOid::TIMESTAMPTZ,
+        TypeOid::DATETIMEOFFSET,
+    ];
+    timestamps.contains(&column.type_oid) && !is_other_time(&column.name)
+}
+
 fn find_sole_timestamp<'c>(columns: impl Iterator<Item = &'c Column>) -> Option<String> {
-    let is_timestamp = |oid| {
-        [
-            TypeOid::TIMESTAMP,
-            TypeOid::TIMESTAMPTZ,
-            TypeOid::DATETIMEOFFSET,
-        ]
-        .contains(&oid)
-    };
-    let mut timestamp_columns =
-        columns.filter(|column| is_timestamp(column.type_oid) && !is_other_time(&column.name));
+    let mut timestamp_columns = columns.filter(|column| can_be_creation_time(column));
     match (timestamp_columns.next(), timestamp_columns.next()) {
         (Some(column), None) => Some(column.name.clone()),
         _ => None,

@@ -12,6 +12,12 @@ pub struct RowSelection {
     pub order_by: Vec<String>,
 }
 
+impl RowSelection {
+    /// A last entry for [`Self::order_by`], which sorts the remaining ties in the order of writing. Only
+    /// PostgreSQL knows that order. No column can have this name.
+    pub(crate) const WRITE_ORDER: &str = "\0written";
+}
+
 /// A condition on a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowCondition {

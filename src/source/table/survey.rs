@@ -100,7 +100,7 @@ pub(crate) struct SurveyColumn {
     /// The type that determines how values are converted.
     pub(crate) column_type: ColumnType,
     pub(crate) is_nullable: bool,
-    /// Whether the server numbers the rows in it (an identity column or a sequence).
+    /// Whether the server numbers the rows in it one by one (an identity column or a sequence).
     pub(crate) is_auto_increment: bool,
     /// Whether it is computed from other columns, and therefore cannot be assigned.
     pub(crate) is_computed: bool,

@@ -52,13 +52,21 @@ async fn rows_in_reused_space_are_resent_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn transaction_that_began_first_and_wrote_last_is_resent_last() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let early = database.open_session().await;
-    execute(&early, "BEGIN").await;
-    database.execute(&insert_sql(0)).await;
-    execute(&early, &format!("{} COMMIT", insert_sql(1))).await;
-    assert_resent_in_order(&database, 2, true).await;
+async fn time_that_several_transactions_share_leaves_the_order_to_them() {
+    let seconds = "ALTER created_at TYPE timestamp(0), ALTER created_at SET DEFAULT '2020-01-01'";
+    let added = "DROP created_at, ADD created_at timestamptz NOT NULL DEFAULT now()";
+    for (before, after) in [(seconds, "ADD note text"), ("ADD note text", added)] {
+        let database = TestDatabase::with_outbox(Services::shared()).await;
+        database
+            .execute(&format!("ALTER TABLE outbox {before}"))
+            .await;
+        database.execute(&(insert_sql(0) + &insert_sql(1))).await;
+        database.execute(&(insert_sql(2) + &insert_sql(3))).await;
+        database
+            .execute(&format!("ALTER TABLE outbox {after}"))
+            .await;
+        assert_resent_in_order(&database, 4, true).await;
+    }
 }
 
 /// Writes events 0 and 1 so that the transaction with the lower id writes last.

@@ -8,7 +8,7 @@ use self::example::Example;
 use crate::sqlserver_mock::MockSqlServer;
 use crate::sqlserver_mock::table::Table;
 use crate::support::cosmos::{MockCosmos, event_document};
-use crate::support::database::{OUTBOX_DDL, TestDatabase};
+use crate::support::database::{EXAMPLE_DDL, TestDatabase};
 use crate::support::guide::project_dir;
 use crate::support::mysql::Server;
 use crate::support::outboxd::Outboxd;
@@ -86,7 +86,7 @@ async fn deliver_with_verified_server(mut example: Example) {
 async fn deliver_from_tenant(example: Example) {
     let database = TestDatabase::empty(Services::shared()).await;
     for schema in ["tenant_a", "tenant_b"] {
-        let tables = OUTBOX_DDL.replace("public.", "");
+        let tables = EXAMPLE_DDL.replace("public.", "");
         let sql = format!("CREATE SCHEMA {schema}; SET search_path = {schema}; {tables}");
         database.execute(&sql).await;
     }

@@ -122,7 +122,10 @@ pub(super) fn create_outbox_table_sql(name: &TableName, router: &router::RouterS
         integer: "integer",
         timestamp: "timestamp",
     };
-    let columns = event_columns(router, template, &types).into_iter();
+    let mut columns = event_columns(router, template, &types);
+    // An insert without a column list can leave out only the last columns.
+    columns.sort_by_key(|(_, definition)| definition.ends_with("IDENTITY"));
+    let columns = columns.into_iter();
     let columns = columns.map(|(name, rest)| format!("    {} {rest}", escape_identifier(&name)));
     let columns = Vec::from_iter(columns);
     format!(

@@ -59,13 +59,16 @@ impl<'o> Orders<'o> {
         // With a leading column, the server has sorted the sample, so its collation breaks the ties.
         let unsorted = if leading.is_empty() { &order[..] } else { &[] };
         let mut placed = Vec::from_iter(evidence.placed().enumerate());
-        placed.sort_by_cached_key(|&(age, (row, _))| {
+        placed.sort_by_cached_key(|&(age, (row, written))| {
+            // The marks have erased the order of writing, which the worker is taken to have kept.
+            let is_kept = evidence.rehearsal.has_write_order && !leading.is_empty();
             let others = unsorted
                 .iter()
                 .map(|column| (row.number(*column), row.text(*column)));
             (
                 position(row, &leading),
                 Vec::from_iter(others),
+                is_kept.then_some(written.offset),
                 Reverse(age),
             )
         });
@@ -102,7 +105,9 @@ impl<'o> Orders<'o> {
 
     /// Returns whether a value such as a UUID decides between rows that tie in the leading columns.
     fn has_arbitrary_ties(&self) -> bool {
-        self.leading.len() < self.evidence.rehearsal.order.len()
+        let rehearsal = self.evidence.rehearsal;
+        let is_decided = rehearsal.has_write_order && !self.leading.is_empty();
+        !is_decided && self.leading.len() < rehearsal.order.len()
     }
 
     /// Returns the pairs of one key whose order only such a value decides.

@@ -4,7 +4,7 @@ use super::method::{ReadMethod, SpaceLimit};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{advice, format_size, quantity};
-use crate::relay::wal::row_order::{RowOrder, describe_lack_of_order, time_column};
+use crate::relay::wal::row_order::{RowOrder, creation_time, describe_lack_of_order};
 use crate::source::postgres::{Database, OutboxFacts, SourceError};
 
 /// Returns the findings for a snapshot of these outboxes, all of which have rows.
@@ -25,13 +25,8 @@ pub(crate) async fn check_existing_rows(
     let mut unordered = Vec::new();
     for outbox in outboxes {
         let facts = facts.remove(&outbox.table.id).unwrap_or_default();
-        let time = time_column(config, outbox);
-        let order = match method {
-            ReadMethod::Held => RowOrder::choose(configured, &facts, time.as_deref()),
-            ReadMethod::OneTransaction => {
-                RowOrder::without_sorting(configured, &facts, time.as_deref())
-            }
-        };
+        let time = creation_time(config, outbox);
+        let order = RowOrder::choose(configured, &facts, time.as_deref());
         unordered.extend((!order.is_recorded).then_some(&outbox.table.name));
     }
 
@@ -44,25 +39,18 @@ pub(crate) async fn check_existing_rows(
             "The snapshot has the server sort and hold {rows}, which needs up to about {space} of temporary space. \
              If the server refuses that, the rows are read in one transaction."
         )),
-        ReadMethod::OneTransaction if !configured.is_empty() => Finding::warning(
-            format!(
-                "The snapshot reads {rows} in one transaction. Unless an index has the order of \
-                 outboxd.snapshot.order.by, sorting them needs up to about {} of temporary space.",
-                format_size(bytes)
-            ),
-            advice(
-                "make sure that there is such an index, or that the server's disk has that space",
-            ),
-        ),
         ReadMethod::OneTransaction => Finding::warning(
             format!(
-                "The snapshot reads {rows} in one transaction, which needs no temporary space, but delays vacuum \
-                 and the outbox's migrations while it runs."
+                "The snapshot reads {rows} in one transaction, which delays vacuum and the outbox's migrations while \
+                 it runs. Unless an index has the rows' order, sorting needs about 100 bytes of temporary space per row."
             ),
-            advice("run no migration of the outbox until the snapshot is complete"),
+            advice(
+                "make sure that the server's disk has that space, and run no migration of the outbox until the \
+                 snapshot is complete",
+            ),
         ),
     };
 
-    let lack = describe_lack_of_order(config, unordered, method == ReadMethod::OneTransaction);
+    let lack = describe_lack_of_order(config, unordered);
     Ok([need].into_iter().chain(lack).collect())
 }

@@ -16,7 +16,7 @@ const MAX_HELD_TABLES: u64 = 1000;
 pub(in crate::relay) enum ReadMethod {
     /// The server copies the rows in order, and the transaction ends before any is sent.
     Held,
-    /// The transaction lasts while the rows are sent, and they are sorted only on request.
+    /// The transaction lasts while the rows are sent, and the server sorts only their locations.
     OneTransaction,
 }
 

@@ -176,6 +176,7 @@ fn map_table(
     let properties = ColumnProperties {
         unique_keys: layout.unique_keys(),
         with_default: with_default.map(|(it, _)| it.name.clone()).collect(),
+        ..ColumnProperties::default()
     };
     let mut mapping =
         TableMapping::resolve(&with_flags, &properties, &events.key, options, configured)?;

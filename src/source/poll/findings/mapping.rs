@@ -38,7 +38,8 @@ fn check_order(table: &TableMapping) -> Option<Finding> {
         });
     }
     let has_number = columns.iter().any(|column| super::is_integer(column));
-    if has_number || keys.order.len() == 1 || !table.has_shared_keys() {
+    let has_no_ties = has_number || keys.order.len() == 1 || keys.write_order_after.is_some();
+    if has_no_ties || !table.has_shared_keys() {
         return None;
     }
     let message = format!(
@@ -58,29 +59,7 @@ fn check_order(table: &TableMapping) -> Option<Finding> {
         return Some(Finding::warning(message, fix));
     }
 
-    let is_transaction_time = default.is_some_and(|default| {
-        let default = default.to_lowercase();
-        [
-            "now()",
-            "current_timestamp",
-            "localtimestamp",
-            "transaction_timestamp",
-        ]
-        .iter()
-        .any(|function| default.contains(function))
-    });
-    Some(match is_transaction_time {
-        true => Finding::warning(
-            format!(
-                "{message} The column's default gives all rows of a transaction the same value."
-            ),
-            advice(format!(
-                "if one transaction writes several events with the same key, make clock_timestamp() the default of {}",
-                first.name
-            )),
-        ),
-        false => Finding::unknown(message, fix),
-    })
+    Some(Finding::unknown(message, fix))
 }
 
 /// Reports state columns that the mapping ignores: those with a guard, or those without.

@@ -1,13 +1,13 @@
 //! Builds a table's mapping from the configuration, and from conventional column names.
 
-use super::keys::RowKeys;
+use super::keys::{OrderCandidates, RowKeys};
 use super::{
     ColumnProperties, EventColumns, ProcessedColumn, ProcessedKind, RowStates, TableMapping,
     TimeColumn, is_integer, is_timestamp,
 };
 use crate::model::{Column, MappingOptions, TypeOid, find_common_name};
 use crate::source::poll::{DefaultRow, Keep, MappingProblem, QueueOptions, QueueProblem};
-use crate::source::table::Table;
+use crate::source::table::{CREATED_NAMES, Table};
 
 const ORDER_NAMES: &[&str] = &[
     "id",
@@ -35,17 +35,6 @@ const PROCESSED_NAMES: &[&str] = &[
     "sent",
     "dispatchedat",
     "dispatched",
-];
-const CREATED_NAMES: &[&str] = &[
-    "createdonutc",
-    "createdatutc",
-    "createdat",
-    "createdon",
-    "created",
-    "occurredonutc",
-    "occurredat",
-    "occurredon",
-    "timestamp",
 ];
 const ATTEMPTS_NAMES: &[&str] = &["attempts", "attemptcount", "retrycount", "retries"];
 const LEASE_NAMES: &[&str] = &[
@@ -204,8 +193,13 @@ impl TableMapping {
             "text",
             |column| matches!(column.type_oid, TypeOid::TEXT | TypeOid::VARCHAR),
         );
+        let candidates = OrderCandidates {
+            number,
+            is_number_configured: configured.order.is_some(),
+            created,
+        };
         let keys = match finder.problems.is_empty() {
-            true => RowKeys::resolve(table, properties, mapping, number, created)
+            true => RowKeys::resolve(table, properties, mapping, &candidates)
                 .map_err(|problem| finder.problems.push(problem))
                 .ok(),
             false => None,

@@ -1,7 +1,7 @@
 //! The columns that identify a row and those that define the delivery order.
 
 use super::{ColumnProperties, is_integer};
-use crate::model::{Column, MappingOptions};
+use crate::model::{Column, MappingOptions, TypeOid};
 use crate::source::poll::{MappingProblem, QueueProblem};
 use crate::source::table::Table;
 
@@ -17,17 +17,60 @@ pub(in crate::source) struct RowKeys {
     pub(in crate::source) is_unordered: bool,
     /// Whether the rows are read by their number. Identity and order are then one integer column.
     pub(in crate::source) is_numbered: bool,
+    /// Whether the server numbers the rows one by one in one of the sort columns.
+    pub(in crate::source) has_sequence: bool,
+    /// The number of sort columns after which the order of writing breaks the ties, instead of the
+    /// identity.
+    pub(in crate::source) write_order_after: Option<usize>,
+}
+
+/// The columns that were configured or found by name, and can give an order.
+pub(super) struct OrderCandidates<'t> {
+    pub(super) number: Option<&'t Column>,
+    pub(super) is_number_configured: bool,
+    pub(super) created: Option<&'t Column>,
+}
+
+impl OrderCandidates<'_> {
+    /// Returns the index of the column by which rows are sent unless an order is configured.
+    /// `any_number` is the first unique integer.
+    fn choose(
+        &self,
+        table: &Table,
+        properties: &ColumnProperties,
+        any_number: Option<usize>,
+    ) -> Option<usize> {
+        let index_of = |column: &Column| table.column_index(&column.name);
+        let number = self.number.and_then(index_of).or(any_number);
+        let created = self.created.and_then(index_of);
+        if self.is_number_configured || !properties.has_write_order {
+            return number.or(created);
+        }
+
+        let sequences = &properties.sequences;
+        let named_sequence = self.number.map(|column| &column.name);
+        let named_sequence = named_sequence.filter(|name| sequences.contains(name));
+        if let Some(sequence) = named_sequence.or(sequences.first()) {
+            return table.column_index(sequence);
+        }
+
+        // Ids are often reserved in blocks, whereas an application counts a `position` itself.
+        let counter = self.number.filter(|column| {
+            let is_id = column.name.eq_ignore_ascii_case("id");
+            !is_id && !properties.with_default.contains(&column.name)
+        });
+        let created = created.or_else(|| table.column_index(&table.creation_time_column(None)?));
+        counter.and_then(index_of).or(created).or(number)
+    }
 }
 
 impl RowKeys {
-    /// Selects the keys. `number` and `created` are the order column and the creation time that
-    /// were configured or found by name.
+    /// Selects the keys.
     pub(super) fn resolve(
         table: &Table,
         properties: &ColumnProperties,
         options: &MappingOptions,
-        number: Option<&Column>,
-        created: Option<&Column>,
+        candidates: &OrderCandidates<'_>,
     ) -> Result<Self, MappingProblem> {
         let columns = &table.relation.columns;
         let unique_keys = properties.unique_keys.iter();
@@ -37,35 +80,52 @@ impl RowKeys {
         let is_number = |index: &usize| {
             columns.get(*index).is_some_and(is_integer) && unique_keys.contains(&vec![*index])
         };
-        let index_of = |column: &Column| table.column_index(&column.name);
         let mut order = find_columns(table, MappingOptions::ORDER_BY, &options.order_by)?;
         if order.is_empty() {
-            let any_number = || (0..columns.len()).find(is_number);
-            let column = number.and_then(index_of).or_else(any_number);
-            order.extend(column.or_else(|| created.and_then(index_of)));
+            let any_number = (0..columns.len()).find(is_number);
+            order.extend(candidates.choose(table, properties, any_number));
         }
         let is_unordered = order.is_empty();
+
         let configured = find_columns(table, MappingOptions::IDENTITY, &options.identity)?;
-        let mut candidates = unique_keys.iter();
+        let mut keys = unique_keys.iter();
         let identity = if !configured.is_empty() {
-            let key = candidates.find(|key| key.iter().all(|index| configured.contains(index)));
+            let key = keys.find(|key| key.iter().all(|index| configured.contains(index)));
             key.cloned()
                 .ok_or_else(|| identity_not_unique(table, options))?
         } else if let Some(number) = order.first().filter(|index| is_number(index)) {
             vec![*number]
         } else {
             let is_required = |column| !table.is_nullable(column);
-            let key = candidates.find(|key| table.columns_at(key).into_iter().all(is_required));
-            key.cloned().ok_or_else(|| no_identity(table, number))?
+            let key = keys.find(|key| table.columns_at(key).into_iter().all(is_required));
+            key.cloned()
+                .ok_or_else(|| no_identity(table, candidates.number))?
         };
+
         if order.starts_with(&identity) {
             order.truncate(identity.len());
         }
+        let recorded = order.len();
         let tie_breakers = identity.iter().filter(|index| !order.contains(index));
         order.extend(tie_breakers.copied().collect::<Vec<_>>());
+
+        let sorted = table.columns_at(&order);
+        let has_sequence = sorted
+            .iter()
+            .any(|column| properties.sequences.contains(&column.name));
+        // Without any other column, a key that is no UUID may well ascend, as a ULID does.
+        let has_arbitrary_ties = match sorted.get(recorded) {
+            Some(column) if is_unordered => column.type_oid == TypeOid::UUID,
+            Some(_) => !has_sequence,
+            None => false,
+        };
+
         Ok(Self {
             // A row that becomes due lies behind the remembered number.
             is_numbered: matches!(order[..], [only] if is_number(&only)) && options.due.is_none(),
+            has_sequence,
+            write_order_after: (properties.has_write_order && has_arbitrary_ties)
+                .then_some(recorded),
             identity,
             order,
             is_unordered,

@@ -31,6 +31,8 @@ pub(crate) struct Rehearsal {
     pub(crate) columns: Vec<ColumnUse>,
     /// The indexes of the order columns.
     pub(crate) order: Vec<usize>,
+    /// Whether rows that tie in a time or a number are sent in the order of their writing.
+    pub(crate) has_write_order: bool,
     /// The options that must accompany a different mark, so that the states stay the same.
     pub(crate) implied_options: Vec<(&'static str, String)>,
 }

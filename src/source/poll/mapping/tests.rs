@@ -58,7 +58,7 @@ pub(in crate::source::poll) fn parse_table(definition: &str) -> (Table, ColumnPr
     };
     let properties = ColumnProperties {
         unique_keys: Vec::from_iter((!key.is_empty()).then_some(key)),
-        with_default: Vec::new(),
+        ..ColumnProperties::default()
     };
     (table, properties)
 }
@@ -195,6 +195,32 @@ fn order_is_the_sequence_else_the_creation_time() {
         let table = map_table(definition, &["keep.days=0", setting]).unwrap();
         let order = table.order_columns().join(" ");
         assert_eq!((order.as_str(), table.keys.is_numbered), expected);
+    }
+}
+
+#[test]
+fn order_of_writing_replaces_ids_that_no_sequence_numbers() {
+    for (definition, sequence, setting, expected) in [
+        ("id int key, created_at time", "id", "", "id"),
+        ("id int key, created_at time", "", "", "created_at written"),
+        ("id int key, inserted time", "", "", "inserted written"),
+        ("id int key, created_at time", "", "column.order=id", "id"),
+        ("id int key, at time", "id", "order.by=at", "at id"),
+        ("id int key", "", "", "id"),
+        ("position int key, created_at time", "", "", "position"),
+        ("id uuid key, created_at time, n int", "n", "", "n id"),
+        ("id uuid key, at time", "", "order.by=at, id", "at id"),
+        ("id uuid key", "", "", "written"),
+        ("id text key", "", "", "id"),
+    ] {
+        let (table, mut properties) = parse_table(definition);
+        properties.has_write_order = true;
+        properties.sequences = Vec::from_iter(sequence.split_whitespace().map(str::to_owned));
+        let (polling, options) = parse_settings(&["keep.days=0", setting], DatabaseKind::Postgres);
+
+        let mapping = TableMapping::resolve(&table, &properties, "id", &polling.queue, &options);
+        let order = mapping.unwrap().selection_order().join(" ");
+        assert_eq!(order.replace('\0', ""), expected, "{definition}");
     }
 }
 

@@ -83,7 +83,12 @@ impl Inspector for Database {
             .access
             .extend(check_row_security(self, outbox, table, &facts.role).await?);
         report.others.extend(check_sequence(table, &facts.numbers));
-        report.is_ordered_by_application = facts.numbers == NumberSource::Application;
+        report.is_ordered_by_application = match facts.numbers {
+            // Each number of such a sequence stands for a block that the application uses up.
+            NumberSource::Sequence { cached: 1, .. } => !table.keys.has_sequence,
+            NumberSource::Application => true,
+            _ => false,
+        };
         report.wakeup = find_wakeup(self, facts, mapping.lease_table.is_some());
 
         let indexes = check_indexes(self, table, facts).await;

@@ -6,6 +6,7 @@ use postgres_protocol::escape::escape_identifier;
 
 use crate::model::MappingOptions;
 use crate::source::poll::{ColumnProperties, MappingProblem, QueueOptions, TableMapping};
+use crate::source::postgres::write_order::IS_SEQUENCE;
 use crate::source::postgres::{Database, SourceError};
 use crate::source::sql::ColumnDefault;
 use crate::source::table::OutboxFacts;
@@ -13,8 +14,11 @@ use crate::source::table::OutboxFacts;
 const OPERATION: &str = "inspecting the outbox table's keys and defaults";
 
 /// Returns the key columns of each unique index that covers all rows and has no expression, as
-/// JSON, and the columns whose default looks like a mark.
-const PROPERTIES_QUERY: &str = "SELECT
+/// JSON; the columns that are identities, or whose default looks like a mark; and those that a sequence
+/// numbers.
+fn properties_query() -> String {
+    format!(
+        "SELECT
     ARRAY(SELECT (SELECT pg_catalog.json_agg(a.attname ORDER BY k.position)
                   FROM pg_catalog.unnest(i.indkey) WITH ORDINALITY AS k (attnum, position)
                   JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum
@@ -22,9 +26,14 @@ const PROPERTIES_QUERY: &str = "SELECT
           FROM pg_catalog.pg_index i
           WHERE i.indrelid = $1 AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL
           ORDER BY i.indisprimary DESC, i.indnkeyatts, i.indexrelid),
-    ARRAY(SELECT a.attname::text FROM pg_catalog.pg_attrdef d
-          JOIN pg_catalog.pg_attribute a ON a.attrelid = d.adrelid AND a.attnum = d.adnum
-          WHERE d.adrelid = $1 AND pg_catalog.pg_get_expr(d.adbin, d.adrelid) !~ '^(NULL|false)')";
+    ARRAY(SELECT a.attname::text FROM pg_catalog.pg_attribute a
+          LEFT JOIN pg_catalog.pg_attrdef d ON a.attrelid = d.adrelid AND a.attnum = d.adnum
+          WHERE a.attrelid = $1 AND NOT a.attisdropped
+            AND (a.attidentity <> '' OR pg_catalog.pg_get_expr(d.adbin, d.adrelid) !~ '^(NULL|false)')),
+    ARRAY(SELECT a.attname::text FROM pg_catalog.pg_attribute a
+          WHERE a.attrelid = $1 AND a.attnum > 0 AND {IS_SEQUENCE} ORDER BY a.attnum)"
+    )
+}
 
 /// Returns the SQL type of each column as JSON; whether the table or a partition has an UPDATE or
 /// DELETE trigger, a rule or a generated column; and whether the server has `pg_input_is_valid`.
@@ -93,12 +102,14 @@ pub(crate) async fn column_properties(
     outbox: &OutboxFacts,
 ) -> Result<ColumnProperties, SourceError> {
     let row = database
-        .query_one(OPERATION, PROPERTIES_QUERY, &[&outbox.table.id.0])
+        .query_one(OPERATION, &properties_query(), &[&outbox.table.id.0])
         .await?;
     let keys = row.get::<_, Vec<&str>>(0).into_iter();
     Ok(ColumnProperties {
         unique_keys: keys.map(parse_json).collect::<Result<_, _>>()?,
         with_default: row.get(1),
+        has_write_order: true,
+        sequences: row.get(2),
     })
 }
 

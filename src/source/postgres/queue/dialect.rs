@@ -9,6 +9,7 @@ use super::time_zones::{now_in, zone_literal};
 use crate::model::{JsonPath, TypeOid, Zone};
 use crate::source::poll::TableMapping;
 use crate::source::postgres::Database;
+use crate::source::postgres::write_order::{tie_breakers, transaction_key};
 use crate::source::sql::{Dialect, QueueSql, SqlDatabase};
 use crate::source::table::{RowCondition, Table};
 
@@ -36,6 +37,21 @@ impl Dialect for Postgres {
             true => format!("{column} IS NOT TRUE"),
             false => format!("NOT {column}"),
         }
+    }
+
+    fn write_order(&self, table: &TableMapping, count: usize) -> Vec<String> {
+        // Recording a rejection rewrites the row, which was then the first pending one of its key.
+        let was_rejected = match (&table.attempts, &table.error) {
+            (Some(attempts), _) => Some(format!("{} > 0", self.quote(attempts))),
+            (None, Some(error)) => Some(format!("{}::text <> ''", self.quote(&error.name))),
+            (None, None) => None,
+        };
+        let rejected_first =
+            was_rejected.map(|rows| format!("CASE WHEN {rows} THEN {} END", transaction_key()));
+
+        let first = table.relation().columns.get(table.order_index);
+        let tie_breakers = tie_breakers(&table.table, first.filter(|_| count > 0));
+        rejected_first.into_iter().chain(tie_breakers).collect()
     }
 
     fn sorts_nulls_first(&self) -> bool {

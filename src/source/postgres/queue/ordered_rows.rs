@@ -7,7 +7,7 @@ use super::dialect::array_literal;
 use super::rows::{TransactionSnapshot, protocol_error};
 use super::targets::parse_ctid;
 use crate::source::poll::ordered::{Pass, PassCollector, RowVersion};
-use crate::source::poll::{Batch, Cursor, ReadRequest, Share, TableMapping};
+use crate::source::poll::{Batch, Cursor, Listing, ReadRequest, Share, TableMapping};
 use crate::source::postgres::{Database, SourceError};
 use crate::source::table::StoredRow;
 
@@ -20,29 +20,106 @@ impl TableMapping {
         cursor: &mut Cursor,
         request: &ReadRequest<'_>,
     ) -> Result<Batch, SourceError> {
-        let (pass, order) = (cursor.take_pass(), self.sql().order_list());
-        let mut conditions = self.read_conditions(share, &request.blocked_keys);
-        conditions.extend(self.hold_conditions(&request.held));
-        // Few rows in flight lie after the position of a pass, and the collector skips those.
-        let in_flight = request
-            .in_flight
-            .encoded_ids()
-            .take_while(|_| pass.is_none());
-        let blocked = request.blocked_rows.iter().copied().cloned();
-        conditions.extend(self.exclusion(blocked.chain(in_flight)));
-        conditions.extend(pass.as_ref().map(|pass| {
-            let values: Vec<String> = pass.after.iter().map(|it| escape_literal(it)).collect();
-            format!("({order}) > ({})", values.join(", "))
-        }));
+        if let Some(listing) = cursor.listing.take() {
+            return self
+                .read_listed(database, share, cursor, request, listing)
+                .await;
+        }
+
+        let pass = cursor.take_pass();
+        let mut conditions = self.selection_conditions(share, request, pass.is_none());
+        conditions.extend(pass.as_ref().map(|pass| self.follows(pass)));
         let sql = format!(
-            "SELECT {}, ctid, {} AS outboxd_horizon FROM {} WHERE {} ORDER BY {order} LIMIT {}{}",
+            "SELECT {}, ctid, {} AS outboxd_horizon FROM {} WHERE {} ORDER BY {} LIMIT {}{}",
             self.sql().select_list(self.version().0),
             pass.as_ref().map_or("0".to_owned(), horizon_expression),
             self.table.sql_target(),
             conditions.join(" AND "),
+            self.sql().sort_keys().join(", "),
             request.limit,
             share.lock_clause()
         );
+        let (batch, next) = self
+            .collect(database, share, cursor, request, sql, pass)
+            .await?;
+
+        if self.needs_listing(&batch, request, next.is_some()) {
+            cursor.listing = Some(Listing::for_backlog(request.limit));
+        } else {
+            cursor.set_pass(next);
+        }
+        Ok(batch)
+    }
+
+    /// Returns the conditions for the rows that a request asks for. Few rows in flight lie after the
+    /// position of a pass, and the collector skips those, so only a read from the start excludes them.
+    pub(super) fn selection_conditions(
+        &self,
+        share: &Share,
+        request: &ReadRequest<'_>,
+        is_from_start: bool,
+    ) -> Vec<String> {
+        let mut conditions = self.read_conditions(share, &request.blocked_keys);
+        conditions.extend(self.hold_conditions(&request.held));
+
+        let in_flight = request.in_flight.encoded_ids();
+        let in_flight = in_flight.take_while(|_| is_from_start);
+        let blocked = request.blocked_rows.iter().copied().cloned();
+        conditions.extend(self.exclusion(blocked.chain(in_flight)));
+        conditions
+    }
+
+    /// Returns the condition for the rows after the position of a pass. No index has the order of
+    /// writing, so the rows that it decides between are read again.
+    fn follows(&self, pass: &Pass) -> String {
+        let mut columns = self.order_columns();
+        let mut operator = ">";
+        if let Some(count) = self.keys.write_order_after {
+            columns.truncate(count);
+            operator = ">=";
+        }
+
+        let values = pass.after.iter().take(columns.len());
+        let values = Vec::from_iter(values.map(|value| escape_literal(value)));
+        let columns = self.sql().column_list(columns);
+        format!("({columns}) {operator} ({})", values.join(", "))
+    }
+
+    /// Returns whether each further read of a backlog would sort many rows for the few that it returns.
+    /// That happens without an index, and among the rows of a large transaction, which share their time.
+    fn needs_listing(&self, batch: &Batch, request: &ReadRequest<'_>, can_continue: bool) -> bool {
+        let Batch::Rows { rows, has_more } = batch else {
+            return false;
+        };
+        let is_backlog = *has_more && (can_continue || rows.len() >= request.limit);
+        if !is_backlog {
+            return false;
+        }
+        if !self.has_pending_index && self.keys.order != self.keys.identity {
+            return true;
+        }
+
+        let Some(count) = self.keys.write_order_after else {
+            return false;
+        };
+        let last_quarter = rows.get(rows.len() * 3 / 4).zip(rows.last());
+        last_quarter.is_none_or(|(first, last)| {
+            let mut columns = self.keys.order.iter().take(count);
+            columns.all(|index| first.values.get(*index).ok() == last.values.get(*index).ok())
+        })
+    }
+
+    /// Runs a query whose rows end with their `ctid` and a horizon. Returns them, and the pass that can
+    /// follow.
+    pub(super) async fn collect(
+        &self,
+        database: &Database,
+        share: &Share,
+        cursor: &mut Cursor,
+        request: &ReadRequest<'_>,
+        sql: String,
+        pass: Option<Pass>,
+    ) -> Result<(Batch, Option<Pass>), SourceError> {
         let query = LimitedQuery {
             sql,
             extra_values: 2,
@@ -82,8 +159,7 @@ impl TableMapping {
         if let Some(next) = &mut next {
             next.open = pass.map_or(snapshot.open, |pass| pass.open);
         }
-        cursor.set_pass(next);
-        Ok(batch)
+        Ok((batch, next))
     }
 }
 

@@ -10,7 +10,7 @@ use crate::source::postgres::age::age_sql;
 use crate::source::postgres::{Database, SourceError};
 use crate::source::table::StoredRow;
 
-const READ_OPERATION: &str = "reading the outbox table's rows";
+pub(super) const READ_OPERATION: &str = "reading the outbox table's rows";
 
 impl TableMapping {
     /// Reads the next batch of numbered rows.
@@ -129,6 +129,16 @@ impl TableMapping {
         self.sql().hold_conditions(held, has_route, is_last)
     }
 
+    /// Returns the statement that makes the next query read the index on pending rows, if it can.
+    /// Statistics usually show few of those rows, so the planner would sort the whole backlog.
+    pub(super) fn prefer_index(&self) -> &'static str {
+        if self.has_pending_index && self.keys.write_order_after != Some(0) {
+            "SET LOCAL enable_sort = off;"
+        } else {
+            ""
+        }
+    }
+
     /// Runs a query for pending rows. Returns the state of the server's transactions just before
     /// it, which the callback also receives, and whether the result ended at the byte limit.
     pub(super) async fn read_rows(
@@ -142,18 +152,14 @@ impl TableMapping {
         if share.locks_rows() {
             database.begin(READ_OPERATION, None).await?;
         }
-        // Statistics usually show few pending rows, so the planner would sort the whole backlog.
-        let prefer_index = match self.has_pending_index {
-            true => "SET LOCAL enable_sort = off;",
-            false => "",
-        };
         // The age adds the transactions that have started since the last one completed.
         let age = age_sql("x::xid");
         let sql = format!(
             "SELECT s, x::text::bigint + greatest({age}, 0), ({})::int
              FROM pg_catalog.pg_current_snapshot() s, pg_catalog.pg_snapshot_xmax(s) x;
-             {prefer_index} {}",
+             {} {}",
             self.numbering,
+            self.prefer_index(),
             self.limit_bytes(query),
         );
         let (mut first_row, mut is_cut) = (None, false);

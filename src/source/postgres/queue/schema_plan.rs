@@ -82,6 +82,7 @@ pub(crate) fn plan_schema(
     if needs_number || is_unordered {
         add_column(&mut outbox, ORDER_COLUMN_DEFINITION, TypeOid::INT8);
         properties.unique_keys.push(vec!["position".to_owned()]);
+        properties.sequences.push("position".to_owned());
         columns.push(ORDER_COLUMN_DEFINITION);
     }
     let mapping = resolve(&outbox.to_table(), &properties)?;

@@ -44,16 +44,10 @@ impl TableMapping {
             return self.targets_by_number(&mut NumberedRow::from_handles(rows));
         }
         let (version, version_type) = self.version();
-        let arrays = self.identity_types.iter().enumerate().map(|(index, name)| {
-            let values = rows.iter().filter_map(|row| row.id().values().nth(index));
-            format!("{}::{name}[]", array_literal(values))
-        });
-        let aliases = (0..self.identity_types.len()).map(|index| format!("outboxd_{index}"));
-        let aliases = aliases.collect::<Vec<_>>().join(", ");
+        let (arrays, aliases) = self.identity_arrays(rows.iter().map(RowHandle::id));
         Targets {
             source: Some(format!(
-                "unnest({}, {}) AS outboxd_sent ({aliases}, outboxd_version)",
-                arrays.collect::<Vec<_>>().join(", "),
+                "unnest({arrays}, {}) AS outboxd_sent ({aliases}, outboxd_version)",
                 format_array(rows.iter().map(RowHandle::version), version_type)
             )),
             rows: format!("({}) = ({aliases})", self.identity_list()),
@@ -62,6 +56,22 @@ impl TableMapping {
                 self.numbering
             ),
         }
+    }
+
+    /// Returns the arguments for which `unnest` lists these rows' identities, and names for its columns.
+    pub(super) fn identity_arrays<'r>(
+        &self,
+        rows: impl Iterator<Item = &'r RowId> + Clone,
+    ) -> (String, String) {
+        let arrays = self.identity_types.iter().enumerate().map(|(index, name)| {
+            let values = rows.clone().filter_map(|row| row.values().nth(index));
+            format!("{}::{name}[]", array_literal(values))
+        });
+        let aliases = (0..self.identity_types.len()).map(|index| format!("outboxd_{index}"));
+        (
+            Vec::from_iter(arrays).join(", "),
+            Vec::from_iter(aliases).join(", "),
+        )
     }
 
     /// Selects rows at the place where they were read, which saves an index lookup for each. Rows

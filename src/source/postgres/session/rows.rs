@@ -152,21 +152,19 @@ impl RowReader {
         table: &Table,
         selection: &RowSelection,
     ) -> Result<(), SourceError> {
-        let order = order_by_clause(&selection.order_by);
-        self.declare_cursor(table, selection, &order).await
+        let order = order_by_clause(table, &selection.order_by);
+        let query = if self.series() == Series::InTurn && !order.is_empty() {
+            select_by_location_sql(table, selection, &order)
+        } else {
+            select_sql(table, table.value_names(), selection) + &order
+        };
+        self.declare_cursor(table, &query).await
     }
 
-    async fn declare_cursor(
-        &self,
-        table: &Table,
-        selection: &RowSelection,
-        order: &str,
-    ) -> Result<(), SourceError> {
+    async fn declare_cursor(&self, table: &Table, query: &str) -> Result<(), SourceError> {
         let declare = format!(
-            "DECLARE {} NO SCROLL CURSOR WITH HOLD FOR {}{}",
-            self.cursor.lock(),
-            select_sql(table, table.value_names(), selection),
-            order,
+            "DECLARE {} NO SCROLL CURSOR WITH HOLD FOR {query}",
+            self.cursor.lock()
         );
         let session = self.idle_session().await?;
         let row_security = session.require_all_rows_visible(table.relation.id).await?;
@@ -304,6 +302,28 @@ fn select_sql<'c>(
         "SELECT {} FROM {}{condition}",
         names.join(", "),
         table.sql_target()
+    )
+}
+
+/// Returns a query that sorts only the rows' locations, and then reads each row. The sort of a large
+/// table then needs about as much temporary space as an index.
+fn select_by_location_sql(table: &Table, selection: &RowSelection, order: &str) -> String {
+    let mut keys = vec!["tableoid".to_owned(), "ctid".to_owned()];
+    if table.is_partitioned {
+        // The primary key includes the partition key, so the server searches only the row's partition.
+        let primary_key = table.facts.primary_key.iter();
+        keys.extend(primary_key.map(|name| escape_identifier(name)));
+    }
+    let located = Vec::from_iter(keys.iter().map(|key| format!("outboxd_sorted.{key}")));
+    let keys = keys.join(", ");
+
+    format!(
+        "SELECT outboxd_row.* FROM (SELECT {keys} FROM {}{}{order} OFFSET 0) AS outboxd_sorted, \
+         LATERAL ({} WHERE ({keys}) = ({}) OFFSET 0) AS outboxd_row",
+        table.sql_target(),
+        selection.where_clause(&typed_columns(table)),
+        select_sql(table, table.value_names(), &RowSelection::default()),
+        located.join(", ")
     )
 }
 
@@ -447,13 +467,7 @@ mod tests {
     #[test]
     fn selection_quotes_identifiers_and_values() {
         let all_rows = RowSelection::default();
-        assert_eq!(
-            (
-                all_rows.where_clause(&[]),
-                order_by_clause(&all_rows.order_by)
-            ),
-            (String::new(), String::new())
-        );
+        assert_eq!(all_rows.where_clause(&[]), "");
         let filtered_rows = RowSelection {
             conditions: vec![
                 RowCondition::OneOf {
@@ -465,15 +479,11 @@ mod tests {
                     text: "now".to_owned(),
                 },
             ],
-            order_by: vec!["at".to_owned()],
+            order_by: Vec::new(),
         };
         assert_eq!(
             filtered_rows.where_clause(&[]),
             r#" WHERE "Id"::text IN ('a', 'b''; DROP') AND "at" >= 'now'"#
-        );
-        assert_eq!(
-            order_by_clause(&filtered_rows.order_by),
-            r#" ORDER BY "at", ctid"#
         );
     }
 

@@ -12,6 +12,7 @@ use crate::model::{ColumnType, Relation};
 use crate::source::DatabaseError;
 use crate::source::postgres::Database;
 use crate::source::postgres::database::format_sql_target;
+use crate::source::postgres::write_order::IS_SEQUENCE;
 use crate::source::table::survey::{
     ColumnKind, SAMPLE_ROWS, SAMPLE_VALUE_LENGTH, SampledRow, SurveyColumn, Surveyor, TableSurvey,
 };
@@ -21,15 +22,19 @@ const DESCRIBING: &str = "inspecting the outbox table";
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Selects each column's name, default and checks, and whether it is numbered or computed.
-const COLUMNS_QUERY: &str = "
+fn columns_query() -> String {
+    format!(
+        "
 SELECT a.attname::text, coalesce(pg_catalog.pg_get_expr(d.adbin, d.adrelid), t.typdefault),
        ARRAY(SELECT pg_catalog.pg_get_constraintdef(k.oid) FROM pg_catalog.pg_constraint k
              WHERE k.conrelid = a.attrelid AND k.contype = 'c' AND k.conkey = ARRAY[a.attnum]),
-       a.attidentity <> '', a.attgenerated <> ''
+       {IS_SEQUENCE}, a.attgenerated <> ''
 FROM pg_catalog.pg_attribute a
 JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
 LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
-WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
+WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum"
+    )
+}
 
 /// Selects each index's predicate, whether it is a unique key, and its key columns.
 const INDEXES_QUERY: &str = "
@@ -58,7 +63,7 @@ impl Surveyor for Database {
         self.require_all_rows_visible(table.id).await?;
         let facts = self.table_facts(table.id).await?;
         let rows = self
-            .query(DESCRIBING, COLUMNS_QUERY, &[&table.id.0])
+            .query(DESCRIBING, &columns_query(), &[&table.id.0])
             .await?;
         let columns = rows.iter().filter_map(|row| {
             let (name, default): (String, Option<String>) = (row.get(0), row.get(1));
@@ -71,15 +76,12 @@ impl Surveyor for Database {
                 }
                 _ => (ColumnKind::Other, Vec::new()),
             };
-            let has_sequence = default
-                .as_ref()
-                .is_some_and(|sql| sql.starts_with("nextval("));
             Some(SurveyColumn {
                 name,
                 kind,
                 column_type: facts.column_type.clone(),
                 is_nullable: !facts.not_null,
-                is_auto_increment: has_sequence || row.get(3),
+                is_auto_increment: row.get(3),
                 is_computed: row.get(4),
                 default,
                 labels,

@@ -53,7 +53,7 @@ impl Database {
         Ok(ColumnProperties {
             unique_keys,
             // Reading column defaults requires VIEW DEFINITION, which the user may not have.
-            with_default: Vec::new(),
+            ..ColumnProperties::default()
         })
     }
 

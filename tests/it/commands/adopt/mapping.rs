@@ -79,12 +79,15 @@ async fn other_destination_behind_a_backlog_is_not_safe() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn order_within_a_transaction_needs_a_column() {
+async fn order_within_a_transaction_needs_no_column() {
     let (database, mut setup) = outbox_after(
         "UPDATE outbox SET order_id = (payload->>'n')::int / 4, id = md5(payload->>'n')::uuid,
          created_at = now() + (payload->>'n')::int / 4 * interval '1 ms'",
     )
     .await;
+    assert_safe(&setup);
+
+    setup.set("outboxd.poll.order.by", "created_at,id");
     assert_refused(&setup, &["NOT safe", "with the same key. No line"]);
 
     database

@@ -23,7 +23,9 @@ fn insert_reversed(table: &str, from: u64, to: u64) -> String {
 async fn block_snapshot(speedup: &str) -> (TestDatabase, Setup, Outboxd) {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let statements = [
-        "CREATE INDEX ON outbox (created_at); CREATE TABLE second (LIKE outbox INCLUDING ALL)",
+        "CREATE TABLE second (LIKE outbox INCLUDING ALL) PARTITION BY HASH (id)",
+        "CREATE TABLE even PARTITION OF second FOR VALUES WITH (MODULUS 2, REMAINDER 0)",
+        "CREATE TABLE odd PARTITION OF second FOR VALUES WITH (MODULUS 2, REMAINDER 1)",
         &insert_reversed("outbox", 1, ROWS),
         &insert_reversed("second", ROWS + 1, ROWS + 3),
         BAD_ROW,
@@ -102,23 +104,22 @@ async fn table_that_is_rewritten_before_its_turn_loses_no_row() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn server_that_refuses_the_space_is_read_without_sorting() {
+async fn server_that_refuses_the_space_needs_an_index() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     // The server holds 16 MB without a file.
     let rows = 6 * ROWS;
     database.execute(&insert_reversed("outbox", 1, rows)).await;
     let limit = format!(
-        "ALTER DATABASE {} SET temp_file_limit = '1MB'",
+        "ALTER DATABASE {0} SET temp_file_limit = '300kB'; ALTER DATABASE {0} SET work_mem = '64kB'",
         database.name
     );
     database.execute(&limit).await;
 
-    let mut setup = setup(&database);
+    let setup = setup(&database);
     setup
         .run_command("check", &[])
         .assert_exit(0, &["of temporary space"]);
 
-    setup.set("outboxd.snapshot.order.by", "created_at");
     let (code, output) = setup.run_until_exit();
     assert!(code == 3 && output.contains("create an index"), "{output}");
 

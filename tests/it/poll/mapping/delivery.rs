@@ -52,12 +52,20 @@ async fn documented_condition_keeps_a_key_behind_its_postponed_row() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backlog_with_equal_and_missing_times_is_sent_once_in_order() {
-    for shape in [Shape::Uuid, Shape::Partitioned] {
+    // The index has the order of the times, but not of the few or many rows that share one.
+    for (shape, ties) in [
+        (Shape::Uuid, 7),
+        (Shape::Uuid, 700),
+        (Shape::Partitioned, 700),
+    ] {
         let table = MappedTable::create(shape, &[("order.by", "available_at")]).await;
-        let insert = "INSERT INTO outbox (aggregate_id, payload, available_at)
-            SELECT 'a', n, now() - nullif(n / 700, 3) * interval '1 s' FROM generate_series(1, 5000) n";
-        table.database.execute(insert).await;
-        let expected = "SELECT string_agg(payload, ' ' ORDER BY available_at, id) FROM outbox";
+        let insert = format!(
+            "INSERT INTO outbox (aggregate_id, payload, created_at, available_at)
+             SELECT 'a', n, now(), now() - nullif(n / {ties}, 3) * interval '1 s' FROM generate_series(1, 5000) n"
+        );
+        table.database.execute(&insert).await;
+        let expected =
+            "SELECT string_agg(payload, ' ' ORDER BY available_at, payload::int) FROM outbox";
         let expected = table.database.query_text(expected).await.unwrap();
         let mut outboxd = table.setup.spawn();
         eventually("every row is marked", async || {
@@ -71,6 +79,21 @@ async fn backlog_with_equal_and_missing_times_is_sent_once_in_order() {
         assert_eq!(outboxd.stop().await, 0);
         assert!(sent(&outboxd) == expected, "{shape:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn row_that_was_rejected_stays_ahead_of_the_rest_of_its_statement() {
+    let on_failure = ("on.failure", "attempts = attempts + 1");
+    let table = MappedTable::create(Shape::Uuid, &[on_failure]).await;
+    let default = "ALTER TABLE outbox ALTER created_at SET DEFAULT now()";
+    table.database.execute(default).await;
+    table.insert("a1 a2 a3 a4 a5 a6").await;
+    table.update("a1", "attempts = 1").await;
+
+    let mut outboxd = table.setup.spawn();
+    table.wait_until("a6", "status = 'SENT'").await;
+    assert_eq!(outboxd.stop().await, 0);
+    assert_eq!(sent(&outboxd), "a1 a2 a3 a4 a5 a6");
 }
 
 #[tokio::test(flavor = "multi_thread")]

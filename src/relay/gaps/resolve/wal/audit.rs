@@ -19,7 +19,7 @@ use crate::relay::gaps::wal::{Gaps, WalStore, may_be_restored};
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::source::postgres::{
-    Database, Observation, OrderFacts, OutboxFacts, RowCondition, StoredRow,
+    Database, Observation, OutboxFacts, RowCondition, RowSelection, StoredRow,
     matching_or_written_since, not_written_by, written_before,
 };
 
@@ -386,7 +386,7 @@ async fn open_rows(
     let mut config = config.clone();
     if !is_ordered {
         // Without a configured order, choosing one can scan every table.
-        config.source.snapshot_order = vec![OrderFacts::TRANSACTION.to_owned()];
+        config.source.snapshot_order = vec![RowSelection::WRITE_ORDER.to_owned()];
     }
     let mut rows = Replay::open(&StoredEvents::Wal(&config), &Selection::default()).await?;
     for table in &mut rows.tables {

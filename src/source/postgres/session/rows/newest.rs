@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 use tokio_postgres::SimpleQueryRow;
 
-use super::{OPERATION, RowReader, typed_columns};
+use super::{OPERATION, RowReader, select_sql, typed_columns};
 use crate::source::postgres::{Sampler, SourceError};
 use crate::source::table::{DeliveredRows, RowCondition, RowSelection, Table};
 
@@ -41,8 +41,9 @@ impl RowReader {
         let mut located = selection.clone();
         (located.conditions).push(RowCondition::Delivered(DeliveredRows(places)));
         let order = [order, vec!["ctid DESC".to_owned()]].concat().join(", ");
-        let order = format!(" ORDER BY {order}");
-        self.declare_cursor(table, &located, &order).await?;
+        let query = select_sql(table, table.value_names(), &located);
+        let query = format!("{query} ORDER BY {order}");
+        self.declare_cursor(table, &query).await?;
         Ok(true)
     }
 

@@ -1,6 +1,6 @@
 //! Reads the first rows of an ordered selection, for which the server needs no temporary space.
 
-use super::RowReader;
+use super::{RowReader, select_sql};
 use crate::source::postgres::SourceError;
 use crate::source::postgres::session::row_order::order_by_clause;
 use crate::source::table::{RowSelection, Table};
@@ -14,8 +14,9 @@ impl RowReader {
         skipped: usize,
         limit: usize,
     ) -> Result<(), SourceError> {
-        let order = order_by_clause(&selection.order_by);
-        let clauses = format!("{order} LIMIT {limit} OFFSET {skipped}");
-        self.declare_cursor(table, selection, &clauses).await
+        let query = select_sql(table, table.value_names(), selection);
+        let order = order_by_clause(table, &selection.order_by);
+        let query = format!("{query}{order} LIMIT {limit} OFFSET {skipped}");
+        self.declare_cursor(table, &query).await
     }
 }

@@ -91,7 +91,7 @@ impl RowReader {
     }
 
     /// Keeps the transaction open, but locks only the table that is being read. An index is preferred
-    /// to sorting, which would need temporary space.
+    /// to sorting, which needs temporary space.
     pub(crate) async fn read_in_turn(&self) -> Result<(), SourceError> {
         self.begin_turns("SET LOCAL enable_sort = off").await
     }
