@@ -1,4 +1,4 @@
-# For a tag such as v0.1.6: runs CI and the scheduled checks, builds the release files and the image for
+# For a tag such as v0.2.0: runs CI and the scheduled checks, builds the release files and the image for
 # x86-64 and arm64, pushes the image to ghcr.io, and creates a draft release for a maintainer to publish.
 #
 # Started by hand, even on a tag, it is a trial: it checks and builds the same, and publishes nothing.

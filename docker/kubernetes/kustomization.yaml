@@ -32,4 +32,4 @@ configMapGenerator:
 images:
   - name: outboxd
     newName: registry.example/outboxd
-    newTag: 0.1.6
+    newTag: 0.2.0
