@@ -5,9 +5,10 @@
 -- outboxd can create the publication itself if publication.autocreate.mode allows it, and its role owns
 -- the table and has the CREATE privilege on the database. With this script, the role needs neither.
 --
--- Only inserts produce events. Updates are published so that outboxd can report them (the router warns
--- or fails, depending on table.op.invalid.behavior); this requires the primary key. Deletes and
--- truncates are not published, because cleaning up the outbox should not produce events.
+-- Only inserts produce events. Updates are published so that outboxd's own mapping can apply them to
+-- their transaction's inserts, and to report the others (table.op.invalid.behavior); this requires the
+-- primary key. Deletes and truncates are not published,
+-- because cleaning up the outbox should not produce events.
 --
 -- The role owns the publication so that outboxd can store gaps in its comment. If the application's
 -- migrations create the publication, or without a superuser, use the SQL that `outboxd setup` prints instead.

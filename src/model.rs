@@ -134,8 +134,9 @@ pub use slot::{SlotView, WalStatus};
 pub(crate) use source_kind::{ConnectorClass, DatabaseKind, SourceKind};
 pub(crate) use sql_fragment::{Assignment, PlainSelect, Predicate, ValueKind};
 pub(crate) use table::{
-    CarriedSettings, MappingOptions, SnapshotNarrowing, SnapshotQuery, SourceTopics, StateOptions,
-    TypeName, TypeNames, TypeVariant, UnroutedTables, UserType, WorkTable,
+    CarriedSettings, ColumnMigrations, LaterColumns, MappingOptions, SnapshotNarrowing,
+    SnapshotQuery, SourceTopics, StateOptions, TypeName, TypeNames, TypeVariant, UnroutedTables,
+    UserType, WorkTable,
 };
 pub use table::{
     ColumnFacts, Disposition, DispositionResolver, IgnoreReason, TableFacts, TableFilter,

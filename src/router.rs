@@ -29,7 +29,9 @@ use std::sync::Arc;
 
 use foldhash::HashMap;
 
-use crate::model::{ErrorClass, MatchError, Relation, Row, TableName, TopicName, Value};
+use crate::model::{
+    ErrorClass, LaterColumns, MatchError, Relation, Row, TableName, TopicName, Value,
+};
 
 pub use detection::{AutoDetect, CommonColumns};
 pub(crate) use expression::{
@@ -159,7 +161,17 @@ impl Router {
     /// # Errors
     /// Returns an error if a configured column is missing or the route column is not a string.
     pub fn plan(&self, relation: &Relation) -> Result<Plan, PlanError> {
-        Plan::resolve(&self.settings.with_detected_columns(relation), relation)
+        self.plan_earlier(relation, &LaterColumns::default())
+    }
+
+    /// Like [`Self::plan`], for a description from before these columns existed.
+    pub(crate) fn plan_earlier(
+        &self,
+        relation: &Relation,
+        later: &LaterColumns,
+    ) -> Result<Plan, PlanError> {
+        let settings = self.settings.with_detected_columns(relation);
+        Plan::resolve(&settings, relation, later)
     }
 
     /// Routes a row of the relation that `plan` was built for.

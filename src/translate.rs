@@ -39,6 +39,7 @@ mod payload;
 mod pipeline;
 mod placeholders;
 mod position;
+mod predating;
 mod problem;
 mod record;
 mod routed_rows;
@@ -50,6 +51,7 @@ mod tables;
 mod tests;
 mod trace;
 mod unrouted;
+mod updates;
 mod wanted;
 
 use std::sync::Arc;
@@ -265,6 +267,9 @@ impl EventTranslator {
                     &mut self.document,
                 )?,
                 StreamTable::Unrouted(table) => table.encode(encoder, row, &position)?,
+                StreamTable::Predating(table) => {
+                    return Err(TranslationFailure::Predating(table.describe()));
+                }
                 _ => return Ok(None),
             },
             Event::Message(message) => match &mut self.messages {

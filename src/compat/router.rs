@@ -42,7 +42,7 @@ impl Plan {
     /// # Errors
     /// Returns an error if a column is missing or the route column is not a string column.
     pub fn new(options: &Options, relation: &Relation) -> Result<Self, PlanError> {
-        Self::resolve(&options.clone().into(), relation)
+        Self::resolve(&options.clone().into(), relation, &Default::default())
     }
 }
 

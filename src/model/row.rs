@@ -85,6 +85,22 @@ impl<'a> Row<'a> {
         Self { defects, ..self }
     }
 
+    /// Returns the same values with a shorter lifetime, which a row cannot be coerced to.
+    pub(crate) fn reborrow(&self) -> Row<'_> {
+        let values = self.values.iter().map(|value| -> Value<'_> { *value });
+        Row::new(values).with_defects(self.defects)
+    }
+
+    /// Marks the values of these columns as not sent.
+    pub(crate) fn with_unchanged(mut self, columns: &[usize]) -> Self {
+        for index in columns {
+            if let Some(value) = self.values.get_mut(*index) {
+                *value = Value::Unchanged;
+            }
+        }
+        self
+    }
+
     /// Returns the value of the column at `index`, or `None` if the index is out of bounds.
     pub fn get(&self, index: usize) -> Option<Value<'a>> {
         self.values.get(index).copied()

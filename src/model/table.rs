@@ -2,6 +2,7 @@
 
 mod facts;
 mod filter;
+mod later_columns;
 mod mapping;
 mod narrowing;
 mod selection;
@@ -12,6 +13,7 @@ mod work_table;
 pub use facts::{ColumnFacts, TableFacts};
 pub(crate) use facts::{TypeName, TypeNames, TypeVariant, UserType};
 pub use filter::{TableFilter, TableFilterError, UnmatchedEntry};
+pub(crate) use later_columns::{ColumnMigrations, LaterColumns};
 pub(crate) use mapping::{CarriedSettings, MappingOptions, StateOptions};
 pub(crate) use narrowing::{SnapshotNarrowing, SnapshotQuery};
 pub use selection::{Disposition, DispositionResolver, IgnoreReason, TableKind, TableSelection};

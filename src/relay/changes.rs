@@ -5,6 +5,7 @@
 //! - `config` is what the loop needs from a configuration.
 //! - `lifecycle` manages the connector's lifecycle.
 //! - `change_loop` reads, sends and stores during one attempt.
+//! - `hold` applies a transaction's updates to its own inserts.
 //! - `progress` maps the ack window's checkpoints to the source's positions.
 //! - `store` loads and stores the position, in a table or a topic.
 //! - `predecessor` finds them again after the connector or its topic was renamed.
@@ -15,6 +16,7 @@
 //! - `obstacle` reports the unreadable places in the log, at which delivery stops.
 //! - `planner` registers the source's tables with the translator.
 //! - `preflight` runs the source's checks, for `check`, `run` and the other commands.
+//! - `migrated` finds the waiting events that predate a configured column, for `check`.
 //! - `watch` measures lag.
 //! - `status`, `peek`, `adopt` and `undelivered` implement the inspection commands, using `scan`.
 //! - `follow` shows new events for `peek --follow`.
@@ -26,8 +28,10 @@ mod adopt;
 mod change_loop;
 mod config;
 mod follow;
+mod hold;
 mod ledger_access;
 mod lifecycle;
+mod migrated;
 mod narrowing;
 mod obstacle;
 mod peek;

@@ -62,6 +62,9 @@ pub(crate) enum Failure {
         /// The transaction's commit position.
         lsn: Lsn,
     },
+    /// An event's committed values are unknown, because its transaction cannot be held until its end.
+    #[error("{0}")]
+    Uncommitted(String),
     /// The server fails on the same row every time the table is read.
     #[error(
         "could not read rows from table {table}{}: {why}; if a row causes this error, correct that row",
@@ -232,7 +235,10 @@ impl Failure {
 
     /// Returns whether the error recurs every time the stream reaches this position.
     pub(super) fn recurs_at_position(&self) -> bool {
-        matches!(self, Self::Table(_) | Self::Event(_) | Self::Updated { .. })
+        matches!(
+            self,
+            Self::Table(_) | Self::Event(_) | Self::Updated { .. } | Self::Uncommitted(_)
+        )
     }
 
     /// Returns whether the producer's state remains valid (rule R4). This is the case if the error
@@ -272,6 +278,7 @@ impl Failure {
             | Self::ContextHeaders(_)
             | Self::Heartbeat(_)
             | Self::Updated { .. }
+            | Self::Uncommitted(_)
             | Self::Skip(_)
             | Self::Runtime(_) => ErrorClass::Fatal,
             // The in-memory state can no longer be trusted.

@@ -2,6 +2,7 @@
 //!
 //! - `translation` builds the translator.
 //! - `sender` sends an event.
+//! - `hold` keeps a transaction's events until its commit, and applies its updates to them.
 //! - `trace` starts its span.
 //! - `unsent` handles a rejected event.
 //! - `registry` waits for an event's schema ID, and `decoder` reads Avro records back.
@@ -15,6 +16,7 @@ mod change_reader;
 mod decoder;
 mod fields;
 mod follower;
+mod hold;
 pub(super) mod ids;
 mod preview;
 mod registry;
@@ -28,6 +30,7 @@ pub(super) mod unsent;
 pub(crate) use change_reader::{ChangeReader, ChangeRecord};
 pub(crate) use decoder::{RecordComparison, RecordDecoder, ValueForm};
 pub(crate) use follower::{FollowQueue, FollowUpdate};
+pub(super) use hold::{HeldChange, Release, TransactionHold};
 pub(crate) use preview::OwnedRecord;
 pub(super) use sender::EventSender;
 

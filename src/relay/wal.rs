@@ -25,6 +25,7 @@
 //!
 //! During and after a stream:
 //!
+//! - `hold` applies a transaction's updates to its own inserts, and `completion` finds unpublished ones.
 //! - `monitor` repeats the checks, and `standby_lag` finds the standbys that block the stream.
 //! - `backfill` publishes new outboxes and sends their rows, and `row_order` orders stored rows.
 //! - `publication_start` locates the start of a publication that is newer than the slot's position.
@@ -43,6 +44,7 @@
 mod adopt;
 mod backfill;
 mod cluster;
+mod completion;
 mod conversion;
 mod coverage;
 mod cursor;
@@ -54,6 +56,7 @@ pub(crate) mod findings;
 mod first_start;
 mod former_publication;
 mod former_slots;
+mod hold;
 mod holding_slot;
 mod lifecycle;
 mod live_stream;
@@ -89,6 +92,7 @@ pub(crate) use due_start::DueStart;
 pub(super) use lifecycle::WalRelay;
 pub(crate) use peek::PendingEvent;
 pub(crate) use peek::follow::follow;
+pub(crate) use peek::migrated::check_waiting_events;
 pub(super) use peek::peek_copy;
 pub(crate) use peek::{peek, peek_pending};
 pub(crate) use plan::{Conversion, Move, Outcome, Refusal, ResumeRefusal, Trial};

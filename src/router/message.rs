@@ -20,6 +20,8 @@ pub(crate) struct MessageOptions {
     /// The columns that are added to each row, and that the other fields refer to by name.
     pub(crate) computed: Vec<ComputedColumn>,
     pub(crate) adjustments: NameAdjustments,
+    /// Whether a transaction's updates are applied to the events that it has inserted.
+    pub(crate) applies_updates: bool,
     /// The rules for routed topic names.
     pub(crate) naming: Naming,
     /// The source of message IDs, if the sink has them.
@@ -136,6 +138,16 @@ impl MessageOptions {
     pub(crate) fn expression(&self, column: &str) -> Option<&Expression> {
         let column = self.computed.iter().find(|it| it.name == column);
         column.map(|it| &it.expression)
+    }
+
+    /// Returns whether a record can do without a computed column, because that fills only a header
+    /// or a property which neither identifies nor routes the event.
+    pub(crate) fn is_dispensable(&self, column: &str) -> bool {
+        let mut headers = self.named_headers.iter();
+        column == Self::HEADERS
+            || Self::property(column)
+                .is_some_and(|property| property != MessageProperty::RoutingKey)
+            || headers.any(|(name, source)| name != ID_HEADER && source.as_deref() == Some(column))
     }
 
     /// Returns whether an option sets or removes this header.

@@ -1,7 +1,7 @@
 //! Routing plans, which resolve the configured column names to column indexes.
 
 use super::{ChainError, MessageOptions, MissingColumn, Place, RouterSettings};
-use crate::model::{ErrorClass, MatchError, Relation, TableName, TypeOid};
+use crate::model::{ErrorClass, LaterColumns, MatchError, Relation, TableName, TypeOid};
 
 /// Name of the header that carries the event ID.
 pub const ID_HEADER: &str = "id";
@@ -23,6 +23,8 @@ pub struct Plan {
     selected_headers: Option<usize>,
     /// The columns that computed columns refer to.
     inputs: Vec<usize>,
+    /// The computed columns that are always NULL, because an input was added after the rows were written.
+    absent: Vec<usize>,
     /// The columns of the trace context and state, if they are configured and exist.
     trace: [Option<usize>; 2],
     envelope: Vec<PlacedColumn>,
@@ -76,13 +78,15 @@ pub enum PlanError {
 }
 
 impl Plan {
-    /// Resolves the configured columns in `relation`.
+    /// Resolves the configured columns in `relation`. A header is left out if its column is among the
+    /// `later` ones that were added.
     ///
     /// # Errors
     /// Returns an error if a column is missing or the route column is not a string column.
     pub(crate) fn resolve(
         options: &RouterSettings,
         relation: &Relation,
+        later: &LaterColumns,
     ) -> Result<Self, PlanError> {
         let mut inclusion_flags = Vec::with_capacity(relation.columns.len());
         for column in &relation.columns {
@@ -102,10 +106,22 @@ impl Plan {
             index(name).ok_or_else(|| missing_column_error(relation, name, option))
         };
 
+        let is_added = |name: &str| {
+            let adjustment = message.adjustments.columns;
+            let mut added = later.added.iter();
+            added.any(|column| column == name || adjustment.adjust(column) == name)
+        };
+
         let mut inputs = Vec::new();
-        for expression in message.computed.iter().map(|it| &it.expression) {
+        let mut absent = Vec::new();
+        for (column, computed) in (relation.columns.len()..).zip(&message.computed) {
+            let expression = &computed.expression;
             for selector in expression.selectors() {
-                inputs.push(find(&selector.column, selector.option)?);
+                if is_added(&selector.column) && message.is_dispensable(&computed.name) {
+                    absent.push(column);
+                } else {
+                    inputs.push(find(&selector.column, selector.option)?);
+                }
             }
             if expression.is_whole_row() {
                 let columns = inclusion_flags.iter().enumerate();
@@ -126,6 +142,7 @@ impl Plan {
             let column = match index(&placement.column) {
                 Some(column) => column,
                 None if options.missing_column == MissingColumn::Ignore => continue,
+                None if placement.place == Place::Header && is_added(&placement.column) => continue,
                 None => {
                     return Err(missing_column_error(
                         relation,
@@ -157,18 +174,20 @@ impl Plan {
         if let (Some(route), None) = (route, &options.message().topic) {
             require_string_column(relation, route)?;
         }
+        let selected_headers = parts.headers.filter(|(name, _)| !is_added(name));
         let mut trace = options.message().trace_selectors();
         Ok(Self {
             route_name: options.route_column.clone(),
             table: relation.table.clone(),
             columns: relation.columns.len() + message.computed.len(),
             inputs,
+            absent,
             route,
             key: parts.key.map_or(Ok(id), find_part)?,
             payload: find_part(parts.payload)?,
             id,
             headers,
-            selected_headers: parts.headers.map(find_part).transpose()?,
+            selected_headers: selected_headers.map(find_part).transpose()?,
             trace: std::array::from_fn(|_| index(&trace.next()?.column)),
             envelope,
             partition,
@@ -186,6 +205,11 @@ impl Plan {
             || self.inputs.contains(&column)
             || self.trace.contains(&Some(column))
             || placed.into_iter().any(|placed| placed.column == column)
+    }
+
+    /// Returns whether a computed column is NULL in every row, because the rows predate an input.
+    pub(crate) fn is_absent(&self, column: usize) -> bool {
+        self.absent.contains(&column)
     }
 
     /// Returns the table that the plan applies to.

@@ -117,6 +117,11 @@ pub(crate) trait ChangeContext: Send {
     /// Returns for each column whether events use it, or `None` if the table is not an outbox.
     fn register(&mut self, table: &Table) -> Result<Option<Vec<bool>>>;
 
+    /// Returns whether the session must return [updates](Change::Update).
+    fn wants_updates(&self) -> bool {
+        false
+    }
+
     /// Returns the command that compares all rows with the destination.
     fn recovery_command(&self) -> String;
 }
@@ -146,6 +151,9 @@ pub(crate) enum Change {
     },
     /// A row inserted into a registered table.
     Insert(RelationId, StoredRow),
+    /// A row after an update that keeps its primary key, if [wanted](ChangeContext::wants_updates). It
+    /// is no event, and matters only after an insert of the same transaction.
+    Update(RelationId, StoredRow),
     /// Something in the log that may hide events, inside or outside a transaction with a `Begin`.
     /// Delivery stops here, unless an operator skips it. The source simply goes on: the entries that
     /// follow are delivered after a skip, so they must be right, and an `End` must pass the obstacle.
@@ -289,6 +297,11 @@ pub(crate) trait ChangeSession: Send + Sync {
     /// log has no position yet. It is stored before any snapshot starts, so every row must be either
     /// in the log after it, or among the [earlier rows](ChangeSource::earlier_rows).
     async fn first_position(&self) -> Result<Option<SourcePosition>>;
+
+    /// Returns whether the log after a position may describe an inspected table with other columns.
+    fn may_have_migrated(&self, _table: &Table, _after: &SourcePosition) -> bool {
+        false
+    }
 
     /// Returns the warnings that `run` logs and `check` prints.
     fn warnings(&self) -> Vec<Finding> {

@@ -65,6 +65,7 @@ pub use session::blockers::Blocker;
 pub(crate) use session::catalog_writes::CatalogWrites;
 pub use session::cleanup::{CleaningFacts, RouteStats, can_store_uuid};
 pub(crate) use session::cleanup::{TupleVersion, VersionVisitor};
+pub(crate) use session::completed_row::{RowCompletion, RowSearch};
 pub(crate) use session::gap::{
     SessionActivity, SessionState, matching_or_written_since, not_written_by, written_before,
 };

@@ -15,6 +15,8 @@ pub(super) struct ComputedColumns {
     /// The number of the table's columns.
     width: usize,
     expressions: Vec<Expression>,
+    /// Whether each expression is NULL, because the rows predate one of its columns.
+    is_absent: Vec<bool>,
     /// The name and the column index of each header that has its own option.
     pub(super) headers: Vec<(String, usize)>,
     /// The column index of each property that is computed.
@@ -51,6 +53,9 @@ impl ComputedColumns {
         (!message.computed.is_empty()).then(|| Self {
             inputs,
             width,
+            is_absent: (width..width + message.computed.len())
+                .map(|index| plan.is_absent(index))
+                .collect(),
             headers: headers.collect(),
             properties: properties.collect(),
             expressions: (message.computed.iter())
@@ -69,9 +74,9 @@ impl ComputedColumns {
         buffer: &'a mut Vec<u8>,
     ) -> Result<Row<'a>, SelectorError> {
         let mut ranges = SmallVec::<[Option<Range<usize>>; 16]>::new();
-        for expression in &self.expressions {
+        for (expression, is_absent) in self.expressions.iter().zip(&self.is_absent) {
             let start = buffer.len();
-            let is_present = expression.write(&self.inputs, row, buffer)?;
+            let is_present = !is_absent && expression.write(&self.inputs, row, buffer)?;
             ranges.push(is_present.then_some(start..buffer.len()));
         }
         let buffer: &'a [u8] = buffer;

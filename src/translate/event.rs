@@ -33,6 +33,10 @@ impl EventTranslator {
         }
 
         let (id, outbox) = match event {
+            _ if let Some((table, row)) = self.as_predating(event) => {
+                let id = table.event_id(row).map(String::from_utf8_lossy);
+                (id.map(Cow::into_owned), Outbox::Table(table.name.clone()))
+            }
             Event::Row(row) => {
                 let table = self.tables.outbox(row.relation)?;
                 let id = event_id(table, row).map(|id| String::from_utf8_lossy(id).into_owned());
@@ -66,10 +70,15 @@ impl EventTranslator {
             return Some(table.event_id(change));
         }
 
-        match event {
-            Event::Row(row) => event_id(self.tables.outbox(row.relation)?, row).map(Cow::Borrowed),
-            Event::Message(_) => None,
-        }
+        let Event::Row(row) = event else {
+            return None;
+        };
+        let id = match self.tables.described.get(&row.relation)? {
+            StreamTable::Outbox(table) => event_id(table, row),
+            StreamTable::Predating(table) => table.event_id(row),
+            _ => None,
+        };
+        id.map(Cow::Borrowed)
     }
 
     /// Returns whether a record's value depends on whether its row came from a log or from SELECT.

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
 
+use super::tables::StreamTable;
 use super::unrouted::UnroutedTable;
 use super::{ChangePart, Event, EventRow, EventTranslator, Operation};
 use crate::model::{Relation, RelationId, Row, RowChecksum, Value, key_id};
@@ -56,7 +57,11 @@ impl EventTranslator {
     /// Returns a checksum of a routed table's name.
     pub(crate) fn outbox_checksum(&self, relation: RelationId) -> Option<u32> {
         let mut hasher = crc32fast::Hasher::new();
-        self.tables.outbox(relation)?.name.hash(&mut hasher);
+        match self.tables.described.get(&relation)? {
+            StreamTable::Outbox(table) => table.name.hash(&mut hasher),
+            StreamTable::Predating(table) => table.name.hash(&mut hasher),
+            _ => return None,
+        }
         Some(hasher.finalize())
     }
 

@@ -49,6 +49,8 @@ pub(crate) struct RoutedTable {
     pub(crate) name: TableName,
     pub(crate) plan: Plan,
     pub(super) computed: Option<Box<ComputedColumns>>,
+    /// The columns by which the log identifies an updated row.
+    pub(super) identity: Vec<usize>,
     has_key: bool,
     /// The selector of the key, if it is a JSON field.
     pub(super) key_field: Option<Selector>,
@@ -124,7 +126,7 @@ impl OutboxTableBuilder<'_> {
         relation: &Relation,
         facts: &TableFacts,
     ) -> Result<OutboxTable, TableProblem> {
-        let plan = self.router.plan(relation)?;
+        let plan = self.router.plan_earlier(relation, &facts.later_columns)?;
         let converters = self.converters;
         let columns = self.columns(relation, facts);
         let message = self.router.settings().message();
@@ -157,6 +159,7 @@ impl OutboxTableBuilder<'_> {
         let table = RoutedTable {
             name: relation.table.clone(),
             computed: ComputedColumns::new(message, &plan, (relation, facts)).map(Box::new),
+            identity: identity_columns(relation, &plan),
             has_key: message.key_source() != KeySource::None,
             key_field: message.key_field().cloned(),
             value_field: message.value_field().cloned(),
@@ -312,6 +315,17 @@ impl OutboxTableBuilder<'_> {
     ) -> Result<Encoder, TableProblem> {
         let column = self.columns(relation, facts).column_for(converter, index)?;
         bind(converter, &column, relation, index)
+    }
+}
+
+/// Returns the columns of the table's key, or without one that of the event's ID.
+fn identity_columns(relation: &Relation, plan: &Plan) -> Vec<usize> {
+    let columns = relation.columns.iter().enumerate();
+    let keys = Vec::from_iter(columns.filter_map(|(index, column)| column.is_key.then_some(index)));
+    if keys.is_empty() {
+        vec![plan.id_column()]
+    } else {
+        keys
     }
 }
 

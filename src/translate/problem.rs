@@ -27,6 +27,8 @@ pub(crate) enum TranslationFailure {
     MissingPayload(String),
     /// The record does not suit a transform or its schema, as this message explains.
     Transform(String),
+    /// The event predates a column that its record needs, as this message explains.
+    Predating(String),
     /// The key or value has no usable Avro schema.
     Schema(SchemaRejection),
     /// The record needs a schema ID that is not known yet.

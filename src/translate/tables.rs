@@ -8,11 +8,13 @@ use std::collections::HashSet;
 
 use super::omission::{DiscardLog, ForeignTable};
 use super::outbox_table::{OutboxTable, OutboxTableBuilder, table_error};
+use super::predating::PredatingTable;
 use super::problem::{TableProblem, TranslateError};
 use super::unrouted::UnroutedTable;
 use super::{Event, EventRow, EventTranslator};
 use crate::model::{
-    Relation, RelationId, TableFacts, TableKind, TableName, TypeName, TypeNames, TypeOid,
+    LaterColumns, Relation, RelationId, TableFacts, TableKind, TableName, TypeName, TypeNames,
+    TypeOid,
 };
 use crate::router::Plan;
 
@@ -21,6 +23,8 @@ pub(super) enum StreamTable {
     Outbox(Box<OutboxTable>),
     /// An outbox whose changes do not reach the router.
     Unrouted(Box<UnroutedTable>),
+    /// An outbox from before a migration, without a column that its records need.
+    Predating(Box<PredatingTable>),
     /// A published table that is not one of this connector's outboxes.
     Foreign(ForeignTable),
     /// A table whose rows are discarded on purpose.
@@ -102,7 +106,7 @@ impl EventTranslator {
                 .settings
                 .chain
                 .needs_envelope(&self.table_builder().source_topic(&relation.table));
-        Ok(is_needed && self.kind(relation)? == TableKind::Outbox)
+        Ok(is_needed && self.kind(relation, &LaterColumns::default())? == TableKind::Outbox)
     }
 
     /// Returns the description of a table that must be registered again, with its catalog metadata,
@@ -151,13 +155,15 @@ impl EventTranslator {
     }
 
     /// Classifies a table. A known outbox remains an outbox as long as its name matches, so that
-    /// dropped columns are reported as missing.
-    fn kind(&self, relation: &Relation) -> Result<TableKind, TranslateError> {
+    /// dropped columns are reported as missing. A table that has an outbox's columns today was one before.
+    fn kind(&self, relation: &Relation, later: &LaterColumns) -> Result<TableKind, TranslateError> {
         let table = &relation.table;
         let is_known =
             self.tables.known_outboxes.contains(&relation.id) && !self.is_unrouted(relation);
         let selection = &self.settings.selection;
-        let result = selection.kind(table, |name| is_known || has_column(relation, name));
+        let result = selection.kind(table, |name| {
+            is_known || has_column(relation, name) || later.contains(name)
+        });
         result.map_err(|reason| TranslateError::TableName {
             table: table.clone(),
             why: reason,
@@ -200,11 +206,16 @@ impl EventTranslator {
         facts: &TableFacts,
     ) -> Result<(), TranslateError> {
         let selection = &self.settings.selection;
-        let table = match self.kind(relation)? {
+        let table = match self.kind(relation, &facts.later_columns)? {
             TableKind::Outbox if self.is_unrouted(relation) => {
                 let table = self.build_unrouted(relation, facts)?;
                 self.tables.known_outboxes.insert(relation.id);
                 StreamTable::Unrouted(Box::new(table))
+            }
+            TableKind::Outbox | TableKind::Unreadable
+                if let Some(table) = self.find_predating(relation, facts) =>
+            {
+                StreamTable::Predating(Box::new(table))
             }
             // For an unreadable table, this reports the missing required columns.
             TableKind::Outbox | TableKind::Unreadable => {
@@ -258,6 +269,7 @@ impl EventTranslator {
         match self.tables.described.get(&id) {
             Some(StreamTable::Outbox(table)) => Ok(Some(&table.name)),
             Some(StreamTable::Unrouted(table)) => Ok(Some(&table.name)),
+            Some(StreamTable::Predating(table)) => Ok(Some(&table.name)),
             Some(_) => Ok(None),
             None => Err(TranslateError::Undescribed(id)),
         }

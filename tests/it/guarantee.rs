@@ -15,10 +15,12 @@ mod envelope;
 mod first_start;
 pub mod form;
 mod log;
+mod mapping;
 pub mod old_rows;
 mod one_row;
 pub mod oracle;
 mod outboxes;
+mod own_updates;
 mod planned;
 mod polled;
 mod refusals;
@@ -95,6 +97,33 @@ cells! {
         wal: runs Wal::new(Publication::OfOutboxes),
         binlog: runs Binlog::shared(Table),
         change_tables: runs ChangeTables::new(Table),
+    }
+
+    mapping::events_predate_a_header {
+        wal: runs Wal::routed(),
+        binlog: runs Binlog::shared(Topic),
+        change_tables: runs ChangeTables::new(Table),
+    }
+    mapping::events_predate_the_key {
+        wal: runs Wal::routed(),
+        binlog: runs Binlog::shared(Table),
+        change_tables: runs ChangeTables::new(Topic),
+    }
+    mapping::events_predate_a_rename {
+        wal: runs Wal::routed(),
+        binlog: runs Binlog::shared(Topic),
+        change_tables: cannot "SQL Server refuses to rename a column while it is captured.",
+    }
+
+    own_updates::transaction_completes_its_inserts {
+        wal: runs Wal::routed(),
+        binlog: runs Binlog::shared(Topic),
+        change_tables: runs ChangeTables::new(Table),
+    }
+    own_updates::transaction_is_too_large_to_hold {
+        wal: runs Wal::routed(),
+        binlog: runs Binlog::shared(Table),
+        change_tables: runs ChangeTables::new(Topic),
     }
 
     log::broker_is_away {

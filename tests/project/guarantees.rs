@@ -79,6 +79,16 @@ const SCENARIOS_BY_ROW: &[(&str, &[&str])] = &[
         "column that events use",
         &["column_is_renamed", "detected_key_is_renamed"],
     ),
+    ("header's column", &["events_predate_a_header"]),
+    ("new column that the topic", &["events_predate_the_key"]),
+    ("column's new name", &["events_predate_a_rename"]),
+    (
+        "updates an event",
+        &[
+            "transaction_completes_its_inserts",
+            "transaction_is_too_large_to_hold",
+        ],
+    ),
     (
         "column gets a default",
         &[

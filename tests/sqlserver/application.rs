@@ -76,11 +76,12 @@ pub fn execute(state: &mut DatabaseState, sql: &str) -> StatementResult {
             state.cdc = super::cdc::CdcState::default();
             state.cdc.captures_on_commit = true;
         }
-        ADD_SECOND_INSTANCE => {
-            state
-                .cdc
-                .add_instance(0, "dbo_OutboxMessages_2".to_owned(), state.utc_offset)
-        }
+        ADD_SECOND_INSTANCE => state.cdc.add_instance(
+            &state.tables,
+            0,
+            "dbo_OutboxMessages_2".to_owned(),
+            state.utc_offset,
+        ),
         DROP_FIRST_INSTANCE => drop(state.cdc.instances.remove(0)),
         SELECT_CHANGE_POSITIONS => {
             let change_positions = state.cdc.instances.first()?.change_positions();

@@ -141,6 +141,7 @@ pub fn execute(state: &DatabaseState, sql: &str, values: &[Value]) -> StatementR
         let rows = tables.flat_map(|(id, table)| describe_columns(state, table, id, requires_type));
         let mut rows: Vec<_> = rows.collect();
         if table_name.starts_with("[cdc].") {
+            rows.truncate(state.cdc.captured_width(&table_name).unwrap_or_default());
             remove_constraints(&mut rows);
         }
         return Some(Ok(vec![ResultSet::from_rows(rows)]));

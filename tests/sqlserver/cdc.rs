@@ -98,6 +98,10 @@ pub struct CaptureInstance {
     is_start_pending: bool,
     /// The inserts.
     changes: Vec<Change>,
+    /// The rows after updates.
+    updates: Vec<Change>,
+    /// The number of the table's columns that are captured.
+    width: usize,
     /// The commit of each delete.
     deletes: Vec<Lsn>,
 }
@@ -120,8 +124,16 @@ struct Commit {
 /// The changes of a transaction, each with the index of its table.
 #[derive(Clone, Default)]
 pub(super) struct Writes {
-    pub(super) inserts: Vec<(usize, Vec<Value>)>,
+    pub(super) new_rows: Vec<NewRow>,
     pub(super) deletes: Vec<usize>,
+}
+
+/// A row after an insert or an update.
+#[derive(Clone)]
+pub(super) struct NewRow {
+    pub(super) table: usize,
+    pub(super) is_update: bool,
+    pub(super) values: Vec<Value>,
 }
 
 impl CaptureInstance {
@@ -137,13 +149,18 @@ impl CaptureInstance {
     }
 
     fn capture(&mut self, commit: &Commit) {
-        for (sequence, (table, values)) in (1..).zip(&commit.writes.inserts) {
-            if *table == self.table {
-                self.changes.push(Change {
+        for (sequence, row) in (1..).zip(&commit.writes.new_rows) {
+            if row.table == self.table {
+                let changes = if row.is_update {
+                    &mut self.updates
+                } else {
+                    &mut self.changes
+                };
+                changes.push(Change {
                     commit: commit.position,
                     command: Some(1),
                     sequence: commit.position + sequence,
-                    values: values.clone(),
+                    values: row.values.clone(),
                 });
             }
         }
@@ -156,6 +173,8 @@ impl CaptureInstance {
         self.start = self.start.max(low_water_mark);
         self.changes
             .retain(|change| change.commit >= low_water_mark);
+        self.updates
+            .retain(|change| change.commit >= low_water_mark);
         self.deletes.retain(|commit| *commit >= low_water_mark);
     }
 }
@@ -163,7 +182,7 @@ impl CaptureInstance {
 impl CdcState {
     /// Records the commit of a transaction.
     pub(super) fn record_commit(&mut self, writes: Writes, utc_offset: i64) {
-        if !writes.inserts.is_empty() || !writes.deletes.is_empty() {
+        if !writes.new_rows.is_empty() || !writes.deletes.is_empty() {
             let position = self.next_lsn();
             self.log.push(Commit {
                 position,
@@ -181,6 +200,16 @@ impl CdcState {
         let name = quoted.strip_prefix("[cdc].[")?.strip_suffix("_CT]")?;
         let instance = self.instances.iter().find(|it| it.name == name)?;
         tables.get(instance.table)
+    }
+
+    /// Returns the number of columns in the change table with the given quoted name.
+    pub(super) fn captured_width(&self, quoted: &str) -> Option<usize> {
+        let name = quoted.strip_prefix("[cdc].[")?.strip_suffix("_CT]")?;
+        let instance = self
+            .instances
+            .iter()
+            .find(|instance| instance.name == name)?;
+        Some(instance.width)
     }
 
     /// Returns the names of a table's capture instances.
@@ -201,7 +230,13 @@ impl CdcState {
         lsn
     }
 
-    pub(super) fn add_instance(&mut self, table: usize, name: String, utc_offset: i64) {
+    pub(super) fn add_instance(
+        &mut self,
+        tables: &[Table],
+        table: usize,
+        name: String,
+        utc_offset: i64,
+    ) {
         let start = self.add_idle_entry(utc_offset);
         self.instances.push(CaptureInstance {
             name,
@@ -210,6 +245,8 @@ impl CdcState {
             start,
             is_start_pending: false,
             changes: Vec::new(),
+            updates: Vec::new(),
+            width: tables[table].columns.len(),
             deletes: Vec::new(),
         });
     }
@@ -285,8 +322,10 @@ impl MockSqlServer {
         state
             .permissions
             .apply_to_user(Verb::Grant, &["SELECT"], &change_table);
-        let utc_offset = state.utc_offset;
-        state.cdc.add_instance(table, name, utc_offset);
+        let state = &mut *state;
+        state
+            .cdc
+            .add_instance(&state.tables, table, name, state.utc_offset);
     }
 
     /// Drops the oldest capture instance.
@@ -415,6 +454,9 @@ fn parse_lsn(value: Option<&Value>) -> Lsn {
 
 pub fn execute(state: &mut DatabaseState, sql: &str, values: &[Value]) -> StatementResult {
     if let Some(parts) = match_pattern(SELECT_INSERTS, sql) {
+        return Some(rows::select_inserts(state, &parts, values));
+    }
+    if let Some(parts) = match_pattern(&SELECT_INSERTS.replace("= 2", "IN (2, 4)"), sql) {
         return Some(rows::select_inserts(state, &parts, values));
     }
     if let Some(parts) = match_pattern(rows::SEARCH_DELETES, sql) {

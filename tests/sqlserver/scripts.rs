@@ -97,7 +97,7 @@ impl Script<'_> {
             let name = format!("dbo_{}", it[0]);
             self.state
                 .cdc
-                .add_instance(table, name, self.state.utc_offset);
+                .add_instance(&self.state.tables, table, name, self.state.utc_offset);
         } else if statement.contains("EXEC sp_configure ") || statement == "RECONFIGURE" {
             self.state.cdc.max_text_repl_size = None;
         } else if parts("{}CREATE TABLE [dbo].[outboxd_position] ({})").is_some() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::DatabaseState;
-use super::cdc::Writes;
+use super::cdc::{NewRow, Writes};
 use super::value::Value;
 
 /// A table index, a row number and the row's previous values (`None` for an inserted row).
@@ -46,7 +46,7 @@ impl DatabaseState {
         self.unlock(session);
     }
 
-    /// Returns the inserts and deletes of a transaction, including rows that it has deleted again.
+    /// Returns the inserts, updates and deletes of a transaction, including rows that it has deleted again.
     fn find_writes(&self, undo: Vec<UndoEntry>) -> Writes {
         let mut writes = Writes::default();
         // Going backwards, these are the values that each row had before its next write.
@@ -56,12 +56,15 @@ impl DatabaseState {
             let current = || Some(self.tables[table].rows.get(&number)?.values.clone());
             let after = later_values.insert((table, number), before);
             match after.unwrap_or_else(current) {
-                Some(values) if is_insert => writes.inserts.push((table, values)),
-                Some(_) => {}
+                Some(values) => writes.new_rows.push(NewRow {
+                    table,
+                    is_update: !is_insert,
+                    values,
+                }),
                 None => writes.deletes.push(table),
             }
         }
-        writes.inserts.reverse();
+        writes.new_rows.reverse();
         writes
     }
 

@@ -459,7 +459,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     connector("column.truncate.*", "", ALL, OnlyDefault(UNSUPPORTED), "Columns whose values are truncated."),
     connector("column.propagate.source.type", "", ALL, NoEffect("this option affects only schemas, and is rejected if a converter emits schemas"), "Columns whose source type is added to the record schema."),
     connector("datatype.propagate.source.type", "", ALL, NoEffect("this option affects only schemas, and is rejected if a converter emits schemas"), "Data types for which the original database type is added to the record schema."),
-    connector("skipped.operations", "t", WAL, Honoured, "Operations to skip: u, d, t or none. Truncates are never sent, which causes a warning where Debezium would send them.").with_exceptions(BINLOG_OPERATIONS),
+    connector("skipped.operations", "t", LOG_BASED, Honoured, "Operations to skip: u, d, t or none. Truncates are never sent, which causes a warning where Debezium would send them. With u, outboxd's own mapping does not apply a transaction's updates to its inserts."),
     connector("truncate.handling.mode", "skip", ALL, NoEffect("truncates are never sent"), "Whether Debezium 1 sends truncates.").without_router(OnlyDefault("truncates are never sent")),
     connector("skip.messages.without.change", "false", ALL, NoEffect("only inserts are sent, and an insert always changes data"), "Whether updates that change no captured column are skipped.").without_router(Honoured),
     connector("tombstones.on.delete", "true", ALL, NoEffect("the event router drops deletes and their tombstones"), "Whether a delete is followed by a tombstone.").without_router(Honoured),

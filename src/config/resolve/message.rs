@@ -2,6 +2,7 @@
 
 use super::ConfigReader;
 use super::naming::naming;
+use crate::config::own_mapping::is_own_mapping;
 use crate::config::raw::RawConfig;
 use crate::model::{Computation, DatabaseKind, Formula, MessageProperty, Predicate};
 use crate::router::{
@@ -60,6 +61,7 @@ pub(super) fn options(
     let id = (super::sinks::selected(reader).message_id)(reader);
     let message = MessageOptions {
         adjustments: super::schemas::adjustments(reader)?,
+        applies_updates: applies_updates(reader),
         topic: topic?,
         key,
         value,
@@ -69,6 +71,13 @@ pub(super) fn options(
         ..message
     };
     is_valid.then_some(message)
+}
+
+/// Returns whether events have the values that their transaction committed, unlike Debezium's.
+fn applies_updates(reader: &ConfigReader<'_>) -> bool {
+    let skipped = reader.text("skipped.operations").unwrap_or_default();
+    let skips_updates = skipped.split(',').any(|operation| operation.trim() == "u");
+    is_own_mapping(reader) && !skips_updates
 }
 
 /// Resolves the topic's template. Returns `None` on error and `Some(None)` if it is not set.

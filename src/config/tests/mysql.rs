@@ -203,7 +203,6 @@ fn ignored_options_that_could_matter_warn() {
         ("database.allowPublicKeyRetrieval", "false"),
         ("outboxd.database.login", "aws"),
         ("topic.naming.strategy", "com.example.Naming"),
-        ("skipped.operations", "u"),
         ("heartbeat.interval.ms", "1000"),
     ] {
         assert_eq!(warned_keys(&binlog(&[(key, value)])), [key]);

@@ -13,8 +13,8 @@ use crate::relay::findings::{TopicSample, check_keys};
 use crate::relay::wal::findings::conversion::{unconverted_finding, unconverted_slot};
 use crate::relay::wal::findings::{cannot_tell, check_changed_deletes, existing_rows_warning};
 use crate::relay::wal::{
-    Convertibility, DueStart, Survey, check_existing_rows, check_standby_lag, decode_external_slot,
-    external_slot_finding,
+    Convertibility, DueStart, Survey, check_existing_rows, check_standby_lag, check_waiting_events,
+    decode_external_slot, external_slot_finding,
 };
 use crate::relay::{
     ExpectedGap, Failure, GapForecast, GapList, StoredEvents, WalStore, check_older_rows,
@@ -81,6 +81,14 @@ pub(super) async fn check_database(
     // Without the privilege, the login would fail for a reason that has already been reported.
     if can_replicate && let Err(error) = try_replication_login(source, database.server()).await {
         findings.push(diagnose_replication_login(&error, source));
+    }
+    // The errors so far can keep the slot from being read.
+    if !findings.iter().any(Finding::is_failure) {
+        let waiting = Box::pin(check_waiting_events(&database, facts, config)).await;
+        findings.extend(or_unknown(
+            waiting,
+            "the waiting events have the configured columns",
+        ));
     }
     if !is_slot_lost {
         findings.extend(check_preexisting_rows(&database, facts, config).await);

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use super::LaterColumns;
 use crate::model::{ColumnType, ComputedValue, TypeOid};
 
 /// Table metadata that is available from the catalog but not from the stream (rule R6).
@@ -27,6 +28,8 @@ pub struct TableFacts {
     /// Whether the connector's publication may include a whole schema. It is read only if updates or
     /// deletes are wanted.
     pub(crate) has_schema_in_publication: bool,
+    /// The columns that the table has gained since the log described it.
+    pub(crate) later_columns: LaterColumns,
     /// The values that follow the columns in each row of a polled table.
     pub(crate) computed: Vec<ComputedValue>,
     /// The columns that are not converted as their PostgreSQL type is, by name.

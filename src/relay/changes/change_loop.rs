@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::hold::ChangeHold;
 use super::obstacle::to_finding;
 use super::planner::{ChangePlanner, to_failure};
 use super::preflight::ensure_readable;
@@ -58,6 +59,7 @@ pub(super) struct ChangeLoop<'r, 'c> {
 /// What the loop knows only for the length of one attempt.
 pub(super) struct AttemptState {
     transaction: Option<PartialTransaction>,
+    hold: ChangeHold,
     /// Whether an outbox existed after the last read.
     has_outbox: Option<bool>,
     /// The time at which a batch is interrupted to track the position.
@@ -77,6 +79,7 @@ impl AttemptState {
         let now = Instant::now();
         Self {
             transaction: None,
+            hold: ChangeHold::default(),
             has_outbox: None,
             next_tick: now,
             next_ping: now.into(),
@@ -170,13 +173,20 @@ impl ChangeLoop<'_, '_> {
         self.delivery.tick();
         self.delivery.gather(is_backlog);
 
-        for change in batch.changes {
+        let limits = self.delivery.limits();
+        self.state.hold.receive(batch.changes);
+        while let Some(change) = self
+            .state
+            .hold
+            .next_change(&self.planner.translator, limits)?
+        {
             match change {
                 Change::Begin {
                     position,
                     committed,
                 } => self.begin(position, committed)?,
                 Change::Insert(relation, row) => self.handle_row(relation, &row).await?,
+                Change::Update(..) => {}
                 Change::Obstacle(obstacle) => self.handle_obstacle(&obstacle)?,
                 Change::Suspicion(suspicion) => {
                     self.ledger.change(|record| record.on_suspicion(&suspicion));

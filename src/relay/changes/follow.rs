@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 
 use super::config::ChangeConfig;
+use super::hold::ChangeHold;
 use super::planner::to_failure;
 use super::preflight::{ChangePreflight, ensure_readable};
 use crate::model::Timestamp;
@@ -43,6 +44,8 @@ pub(crate) async fn follow_changes(
         .await;
 
     let mut planner = preflight.planner;
+    let limits = config.settings().delivery;
+    let mut hold = ChangeHold::default();
     let mut commit = None;
     loop {
         session.readable().await;
@@ -52,7 +55,8 @@ pub(crate) async fn follow_changes(
             let notice = FollowUpdate::Notice(finding.to_string());
             follower.send(notice).await;
         }
-        for change in batch.changes {
+        hold.receive(batch.changes);
+        while let Some(change) = hold.next_change(&planner.translator, limits)? {
             if let Some(update) = to_update(change, &mut commit, &mut planner.translator)? {
                 follower.send(update).await;
             }
@@ -132,6 +136,6 @@ fn to_update(
         Change::Table(table, TableFact::Hidden) => Ok(Some(FollowUpdate::Notice(format!(
             "rows of table {table} were not shown, because the account cannot see the table"
         )))),
-        Change::Table(..) => Ok(None),
+        Change::Update(..) | Change::Table(..) => Ok(None),
     }
 }

@@ -63,9 +63,11 @@ impl ChangeContext for ChangePlanner<'_> {
         let failure = result.map_err(Failure::from);
         failure.map_err(|failure| DatabaseError::new(failure.class(), failure))?;
 
-        let plan = self.translator.plan(relation.id);
-        let columns = 0..relation.columns.len();
-        Ok(plan.map(|plan| columns.map(|index| plan.uses_column(index)).collect()))
+        Ok(self.translator.needed_columns(relation))
+    }
+
+    fn wants_updates(&self) -> bool {
+        self.translator.applies_updates()
     }
 
     fn recovery_command(&self) -> String {

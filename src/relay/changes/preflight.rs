@@ -1,5 +1,6 @@
 //! Preflight checks for a connector that reads a change log.
 
+use super::migrated::check_waiting_events;
 use super::narrowing::check_narrowing;
 use super::planner::ChangePlanner;
 use super::store::Positions;
@@ -217,15 +218,22 @@ pub(crate) async fn check_changes(config: &dyn ChangeConfig) -> ChangeCheck {
         };
         preflight.check_start(&*source).await?;
         has_rows_due = preflight.is_snapshot_due() && !preflight.tables.is_empty();
-        results.extend(preflight.findings);
+        let is_readable = ensure_readable(&preflight.findings).is_ok();
+        results.append(&mut preflight.findings);
         results.extend(session.warnings());
         results.extend(store_findings);
         results.extend(advise(
             "the server's settings",
             session.check_environment().await,
         )?);
+
+        // This comes last, because a search that is cut short leaves the session unusable.
+        let summary = session.summary();
+        if is_readable && !has_rows_due {
+            results.extend(Box::pin(check_waiting_events(&mut *session, &mut preflight)).await);
+        }
         if results.iter().all(|item| item.severity < Severity::Wait) {
-            results.insert(0, Finding::ok(session.summary()));
+            results.insert(0, Finding::ok(summary));
         }
         Ok::<_, Failure>(results)
     };

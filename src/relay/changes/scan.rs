@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use super::hold::ChangeHold;
 use super::planner::{ChangePlanner, to_failure};
 use super::preflight::ensure_readable;
 use super::snapshot::SnapshotTables;
@@ -35,12 +36,15 @@ pub(super) async fn scan(
     mut visit: impl FnMut(&mut EventTranslator, ScanEntry<'_, '_>) -> Step,
 ) -> Result<(), Failure> {
     session.scan(after).await?;
+    let limits = planner.settings.delivery;
+    let mut hold = ChangeHold::default();
     let mut next = None;
     loop {
         let batch = session.read(planner).await.map_err(to_failure)?;
         ensure_readable(&batch.findings)?;
         let translator = &mut planner.translator;
-        for change in batch.changes {
+        hold.receive(batch.changes);
+        while let Some(change) = hold.next_change(translator, limits)? {
             let step = match change {
                 Change::Begin { position, .. } => {
                     next = Some(EventPosition {
@@ -58,7 +62,7 @@ pub(super) async fn scan(
                     step
                 }
                 Change::Obstacle(obstacle) => visit(translator, ScanEntry::Obstacle(&obstacle)),
-                Change::Suspicion(_) | Change::Table(..) => continue,
+                Change::Update(..) | Change::Suspicion(_) | Change::Table(..) => continue,
                 Change::End(position) => {
                     next = None;
                     visit(translator, ScanEntry::End(&position))

@@ -17,9 +17,10 @@ impl Failure {
             Self::Sink(error) => error.cause(),
             Self::Unsendable(failure) => failure.cause(),
             Self::Event(error) => of_event(error),
-            Self::Rows { .. } | Self::Unreadable { .. } | Self::Updated { .. } => {
-                Cause::EventRejected
-            }
+            Self::Rows { .. }
+            | Self::Unreadable { .. }
+            | Self::Updated { .. }
+            | Self::Uncommitted(_) => Cause::EventRejected,
             Self::Table(_) => Cause::TableUnusable,
             Self::ContextHeaders(_) | Self::Heartbeat(_) => Cause::InvalidConfiguration,
             Self::Silent { .. } | Self::ServerGoing | Self::StreamEnded => {
@@ -84,6 +85,7 @@ pub(crate) fn of_event(error: &EventError) -> Cause {
         EventRejection::Event(_)
         | EventRejection::Selector(_)
         | EventRejection::Transform(_)
+        | EventRejection::Predating(_)
         | EventRejection::MissingPayload(_) => Cause::EventRejected,
     }
 }

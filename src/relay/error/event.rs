@@ -7,7 +7,7 @@ use crate::translate::{EventProblem, Position};
 
 /// An error for an event that cannot be sent in its current form.
 #[derive(Debug, thiserror::Error)]
-#[error("event {event} from {outbox}, {at}, cannot be sent: {why}; {}", .at.suggested_fix(.event))]
+#[error("event {event} from {outbox}, {at}, cannot be sent: {why}; {}", self.suggested_fix())]
 pub struct EventError {
     /// The event's id as text.
     pub event: String,
@@ -19,6 +19,12 @@ pub struct EventError {
 }
 
 impl EventError {
+    fn suggested_fix(&self) -> String {
+        // A dead letter cannot replace an event for which the options are at fault.
+        let allows_dead_letter = !matches!(self.why, EventRejection::Predating(_));
+        self.at.describe_fix(&self.event, allows_dead_letter)
+    }
+
     pub(crate) fn to_blocker(&self) -> Blocker {
         let destination = match &self.why {
             EventRejection::Record(failure) => failure.destination.as_deref(),
@@ -40,6 +46,7 @@ impl EventError {
             | EventRejection::Selector(_)
             | EventRejection::Transform(_)
             | EventRejection::MissingPayload(_) => true,
+            EventRejection::Predating(_) => false,
             EventRejection::Schema(rejection) => rejection.is_event_specific,
             EventRejection::Record(failure) => failure.is_event_specific(),
             EventRejection::DeadLetter { letter, .. } => letter.is_event_specific(),
@@ -84,6 +91,10 @@ impl EventLocation {
     }
 
     pub(crate) fn suggested_fix(self, event: &str) -> String {
+        self.describe_fix(event, true)
+    }
+
+    fn describe_fix(self, event: &str, allows_dead_letter: bool) -> String {
         // A separate argument must not look like a flag.
         let separator = if event.starts_with('-') { '=' } else { ' ' };
         let arguments = format!(
@@ -102,6 +113,9 @@ impl EventLocation {
             Self::Table => format!(
                 "fix the cause, or discard the row with `outboxd dead discard FILE {arguments}`"
             ),
+            Self::ChangeTable if !allows_dead_letter => {
+                format!("fix the cause, or skip the event with `outboxd skip FILE {arguments}`")
+            }
             Self::ChangeTable => format!(
                 "fix the cause, skip the event with `outboxd skip FILE {arguments}`, or set \
                  outboxd.poison.policy=dead-letter to dead-letter such events"
@@ -140,6 +154,9 @@ pub enum EventRejection {
     /// The record does not suit a transform.
     #[error("{0}")]
     Transform(String),
+    /// The event predates a column that its record needs.
+    #[error("{0}")]
+    Predating(String),
     /// The key or value has no usable Avro schema.
     #[error(transparent)]
     Schema(SchemaRejection),

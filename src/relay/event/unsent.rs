@@ -26,6 +26,7 @@ impl From<TranslationFailure> for SendFailure {
                 Self::Event(EventRejection::MissingPayload(property))
             }
             TranslationFailure::Transform(cause) => Self::Event(EventRejection::Transform(cause)),
+            TranslationFailure::Predating(cause) => Self::Event(EventRejection::Predating(cause)),
             TranslationFailure::Schema(cause) => Self::Event(EventRejection::Schema(cause)),
             TranslationFailure::Unresolved(schema) => Self::Unresolved(schema),
         }

@@ -3,6 +3,7 @@
 mod changes;
 mod existing_rows;
 pub(super) mod follow;
+pub(super) mod migrated;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +18,7 @@ use super::due_start::DueStart;
 use super::relations::SessionCatalog;
 use super::survey::Survey;
 use crate::config::PostgresSettings;
+use crate::model::finding::Finding;
 use crate::model::{ConfirmedLsn, Lsn};
 use crate::relay::error::{Failure, PreflightError};
 use crate::relay::event::OwnedRecord;
@@ -49,6 +51,8 @@ pub(crate) struct PendingEvent {
     pub(crate) checksum: Option<u32>,
     /// The record, or the error at which `run` would stop.
     pub(crate) record: Result<OwnedRecord, String>,
+    /// What `check` reports if the event predates a column that the options need.
+    pub(crate) finding: Option<Finding>,
 }
 
 /// Like [`peek`], but until a first start is complete, visits the events that it will deliver.

@@ -7,6 +7,7 @@ use super::first_start::{FirstStart, PendingSnapshot};
 use super::monitor::ServerMonitor;
 use super::plan::{Move, Outcome, Refusal, Step, Trial};
 use super::recovery_slot::{apply_move, hold_position, read_history};
+use super::relations::CurrentColumns;
 use super::situation::Fitness;
 use super::slot_guard::{SlotGuard, record_owner};
 use super::standby::{stand_by, stand_by_during_first_start};
@@ -36,6 +37,9 @@ pub(crate) struct PreparedStream {
     pub(crate) start: Lsn,
     /// The existing outbox tables.
     pub(crate) tables: Vec<OutboxFacts>,
+    pub(crate) current_columns: CurrentColumns,
+    /// Whether the stream can contain updates.
+    pub(crate) publishes_updates: bool,
     /// The state that was stored at the inspection.
     pub(crate) stored: Stored,
     /// Existing rows that must be sent first. If set, the slot has not been created yet.
@@ -138,6 +142,8 @@ impl WalPreflight<'_, '_> {
         };
 
         let Survey { facts, stored, .. } = survey;
+        let current_columns = CurrentColumns::new(&facts.stream);
+        let publishes_updates = facts.stream.publishes_updates();
         let confirmed = facts.stream.slot.and_then(|slot| slot.confirmed_flush_lsn);
         let configured_timeout = facts.server.wal_sender_timeout();
         Ok(PreparedStream {
@@ -147,6 +153,8 @@ impl WalPreflight<'_, '_> {
             confirmed,
             start: confirmed.or(gaps.slot_position()).unwrap_or_default(),
             tables: facts.stream.tables,
+            current_columns,
+            publishes_updates,
             stored,
             pending_snapshot,
             findings,

@@ -7,11 +7,15 @@
 //! An outbox table is always registered under its configured name.
 
 use crate::model::{
-    Relation, RelationId, SlotName, TableFacts, TableKind, TableSelection, TypeNames, Xid,
+    Begin, ColumnMigrations, LaterColumns, Lsn, Relation, RelationId, SlotName, TableFacts,
+    TableKind, TableName, TableSelection, TypeNames, Xid,
 };
 use crate::relay::error::Failure;
 use crate::source::postgres::pgoutput::Message;
-use crate::source::postgres::{Database, KnownOutboxes, Lineage, SourceError, TableHistories};
+use crate::source::postgres::{
+    Database, KnownOutboxes, Lineage, RowCompletion, RowSearch, SourceError, StreamFacts,
+    TableHistories,
+};
 use crate::translate::EventTranslator;
 
 /// A source of catalog metadata for the tables of a stream.
@@ -28,6 +32,9 @@ pub(super) trait Catalog {
 
     /// Returns the evidence of whether these tables are, or once were, outboxes (rule R12).
     async fn histories(&self, tables: Vec<RelationId>) -> Result<TableHistories, SourceError>;
+
+    /// Returns what the table shows about a row that was inserted without a payload.
+    async fn find_completion(&self, search: RowSearch) -> Result<RowCompletion, SourceError>;
 }
 
 /// A catalog that is queried over the caller's own session.
@@ -52,6 +59,10 @@ impl Catalog for SessionCatalog<'_> {
         self.database
             .histories(&tables, self.slot, self.transaction)
             .await
+    }
+
+    async fn find_completion(&self, search: RowSearch) -> Result<RowCompletion, SourceError> {
+        self.database.find_completion(&search).await
     }
 }
 
@@ -82,6 +93,43 @@ impl UnappliedRelations {
     }
 }
 
+/// The published columns of each outbox, as an inspection has found them before the stream began.
+#[derive(Default)]
+pub(crate) struct CurrentColumns {
+    tables: foldhash::HashMap<TableName, Vec<String>>,
+    /// The end of the WAL before the inspection.
+    wal_end: Lsn,
+}
+
+impl CurrentColumns {
+    pub(super) fn new(facts: &StreamFacts) -> Self {
+        let tables = facts.tables.iter().map(|outbox| {
+            let Relation { table, columns, .. } = outbox.relation();
+            (
+                table,
+                columns.into_iter().map(|column| column.name).collect(),
+            )
+        });
+        let wal_end = facts.slot.as_ref().and_then(|slot| slot.server_lsn);
+        Self {
+            tables: tables.collect(),
+            wal_end: wal_end.unwrap_or_default(),
+        }
+    }
+
+    /// Returns the columns if they are newer than this transaction. A later transaction that lacks one
+    /// of them shows that it has since been dropped, renamed or unpublished.
+    pub(super) fn after(&self, transaction: Option<Begin>) -> Option<&Self> {
+        (transaction?.final_lsn < self.wal_end).then_some(self)
+    }
+
+    fn find_later(&self, relation: &Relation) -> LaterColumns {
+        let names = self.tables.get(&relation.table);
+        let names = names.map(Vec::as_slice).unwrap_or_default();
+        LaterColumns::find(relation, names, ColumnMigrations::AppendAndRename)
+    }
+}
+
 /// Applies a table's new schema (rules R6 and R12). Queries the catalog only if the description is
 /// insufficient.
 pub(super) async fn apply_relation(
@@ -89,6 +137,7 @@ pub(super) async fn apply_relation(
     translator: &mut EventTranslator,
     outboxes: &mut KnownOutboxes,
     selection: &TableSelection,
+    current: Option<&CurrentColumns>,
     catalog: &impl Catalog,
 ) -> Result<(), Failure> {
     let lineage = match outboxes.recognize(relation, selection)? {
@@ -106,12 +155,15 @@ pub(super) async fn apply_relation(
         }
     }
 
-    let facts = if translator.needs_facts(&relation)? {
+    let mut facts = if translator.needs_facts(&relation)? {
         let types = translator.type_names(&relation);
         catalog.relation_facts(&relation, types).await?
     } else {
         TableFacts::default()
     };
+    if let Some(current) = current {
+        facts.later_columns = current.find_later(&relation);
+    }
     Ok(translator.register_relation(&relation, &facts)?)
 }
 
@@ -172,6 +224,10 @@ mod tests {
         async fn histories(&self, _: Vec<RelationId>) -> Result<TableHistories, SourceError> {
             Ok(TableHistories::default())
         }
+
+        async fn find_completion(&self, _: RowSearch) -> Result<RowCompletion, SourceError> {
+            Ok(RowCompletion::None)
+        }
     }
 
     /// Describes the outbox under another name and with these changes, and returns whether its next
@@ -190,6 +246,7 @@ mod tests {
             &mut translator,
             &mut outboxes,
             selection,
+            None,
             &EmptyCatalog,
         )
         .await

@@ -17,14 +17,16 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::backfill::Backfiller;
+use super::completion::complete_row;
 use super::events;
+use super::hold::MessageHold;
 use super::live_stream::LiveStream;
 use crate::config::PoisonPolicy;
 use crate::model::{Lsn, Relation, UnsentReason};
 use crate::ops::ConnectorStatus;
 use crate::relay::delivery::{BrokerWait, Delivery};
 use crate::relay::error::{EventLocation, Failure};
-use crate::relay::event::EventSender;
+use crate::relay::event::{EventSender, Release};
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::source::postgres::pgoutput::{self, LogicalMessage, Message, Timestamp};
 use crate::source::postgres::walmsg::{self, Keepalive, WalMessage, XLogData};
@@ -46,6 +48,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// ack window is full, the loop stops reading but still sends status updates (rule R5).
 pub(super) struct WalLoop<'c> {
     pub(super) stream: LiveStream<'c>,
+    pub(super) hold: MessageHold,
     pub(super) translator: EventTranslator,
     pub(super) delivery: &'c mut Delivery,
     pub(super) transactions: TransactionTracker<'c>,
@@ -183,7 +186,12 @@ impl WalLoop<'_> {
                 self.transactions.begin(begin, &[], self.delivery)?;
                 self.delivery.begin(begin.into())
             }
-            Message::Commit(commit) => self.handle_commit(commit.end_lsn),
+            Message::Commit(commit) => {
+                if self.hold.is_enabled() {
+                    self.handle_held(Release::Commit).await?;
+                }
+                self.handle_commit(commit.end_lsn)
+            }
             Message::Relation { relation, .. } => {
                 self.schemas.unapplied.insert(relation);
                 Ok(())
@@ -199,8 +207,69 @@ impl WalLoop<'_> {
             Message::Logical(message) if !message.transactional => {
                 Box::pin(self.handle_non_transactional_message(message, change.send_time)).await
             }
-            message => self.handle_row_message(message, change.start).await,
+            message => {
+                while let Some(relation) = self.schemas.unapplied.take_for(&message) {
+                    Box::pin(self.handle_description(&relation)).await?;
+                }
+
+                if self.hold.add(&message, &change, &self.translator)? {
+                    self.handle_held(Release::Excess(self.delivery.limits()))
+                        .await
+                } else if self
+                    .hold
+                    .needs_completion(&message, &self.translator)
+                    .is_some()
+                {
+                    Box::pin(self.handle_incomplete_insert(message, change.start)).await
+                } else {
+                    self.handle_row_message(message, change.start, false).await
+                }
+            }
         }
+    }
+
+    /// Handles the messages that leave the hold.
+    async fn handle_held(&mut self, release: Release) -> Result<(), Failure> {
+        while let Some(held) = self.hold.pop(release, &self.translator)? {
+            self.handle_row_message(held.decode()?, held.lsn, held.is_applied)
+                .await?;
+            self.hold.recycle(held);
+        }
+        Ok(())
+    }
+
+    /// Handles an insert with the values that its table shows. The stream is kept alive meanwhile.
+    async fn handle_incomplete_insert(
+        &mut self,
+        message: Message<'_>,
+        lsn: Lsn,
+    ) -> Result<(), Failure> {
+        if !self.delivery.is_handled()
+            && let Some((relation, row)) = self.hold.needs_completion(&message, &self.translator)
+        {
+            self.delivery.send_gathered();
+
+            let begin = self.transactions.position()?.begin;
+            let catalog = self.schemas.catalog(Some(begin));
+            let search = complete_row(relation, row, begin.xid, &self.translator, &catalog);
+            let confirmed = self.delivery.confirmed();
+            if let Some(completed) = self.stream.upstream.report_while(confirmed, search).await? {
+                let message = Message::Insert {
+                    relation: relation.id,
+                    row: completed.to_row()?,
+                };
+                return self.handle_row_message(message, lsn, false).await;
+            }
+        }
+        self.handle_row_message(message, lsn, false).await
+    }
+
+    /// Applies a description from the stream, after any held rows that need the former one (rule R6).
+    async fn handle_description(&mut self, relation: &Relation) -> Result<(), Failure> {
+        if self.hold.is_redefined_by(relation) {
+            self.handle_held(Release::Early).await?;
+        }
+        self.handle_relation(relation).await
     }
 
     fn handle_commit(&mut self, end: Lsn) -> Result<(), Failure> {
@@ -236,17 +305,19 @@ impl WalLoop<'_> {
             .begin(begin, message.content, self.delivery)?;
         self.delivery.begin_message(begin, message.content)?;
 
-        self.handle_row_message(Message::Logical(message), end)
+        self.handle_row_message(Message::Logical(message), end, false)
             .await?;
         self.handle_commit(end)
     }
 
-    /// Handles a change to a row, or a logical decoding message, within a transaction.
-    async fn handle_row_message(&mut self, message: Message<'_>, lsn: Lsn) -> Result<(), Failure> {
-        while let Some(relation) = self.schemas.unapplied.take_for(&message) {
-            Box::pin(self.handle_relation(&relation)).await?;
-        }
-
+    /// Handles a change to a row, or a logical decoding message, within a transaction. An update that
+    /// `is_applied` to an earlier event is only counted.
+    async fn handle_row_message(
+        &mut self,
+        message: Message<'_>,
+        lsn: Lsn,
+        is_applied: bool,
+    ) -> Result<(), Failure> {
         failpoint::maybe_crash(CrashPoint::AfterDecode);
         self.transactions.cursor.move_to_row(lsn);
         if events::is_unrouted(&self.translator, &message) {
@@ -264,7 +335,7 @@ impl WalLoop<'_> {
             let event = events::event_from_message(message, cursor, &self.translator);
             self.transactions
                 .skip_delivered_row(event.as_ref(), proof, &self.translator)?;
-        } else if let Some(event) = self.extract_event(message)? {
+        } else if !is_applied && let Some(event) = self.extract_event(message)? {
             self.send_event(&event).await?;
         }
 
@@ -406,10 +477,19 @@ impl WalLoop<'_> {
             Err(other) => other,
         };
 
-        if let Failure::Unreadable { lsn, .. } = error
-            && let Some(skip_state) = self.transactions.skip_state
-            && skip_state.targets_transaction(lsn)
-        {
+        let skip_state = self.transactions.skip_state.as_deref();
+        let is_target = |lsn| skip_state.is_some_and(|state| state.targets_transaction(lsn));
+        if !matches!(error, Failure::Unreadable { lsn, .. } if is_target(lsn)) {
+            return Err(error);
+        }
+
+        // The rows before the unreadable one are sent, up to any that still lacks its payload.
+        match Box::pin(self.handle_held(Release::Early)).await {
+            Ok(()) | Err(Failure::Uncommitted(_)) => self.delivery.send_gathered(),
+            Err(error) => return Err(error),
+        }
+
+        if let Some(skip_state) = self.transactions.skip_state {
             let waiter = BrokerWait {
                 health: &mut self.stream.health,
                 stop: self.stream.stop,

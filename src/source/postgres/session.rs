@@ -31,6 +31,7 @@
 //! Rows:
 //!
 //! - `rows` reads them, in a `snapshot` or as they are, and `row_order` tells how to sort them.
+//! - `completed_row` reads one whose insert had no payload.
 //! - `sampling` searches them at a bounded cost, and `cleanup` deletes the delivered ones.
 //!
 //! Other sessions and roles:
@@ -44,6 +45,7 @@ pub(super) mod blockers;
 pub(super) mod catalog;
 pub(super) mod catalog_writes;
 pub(super) mod cleanup;
+pub(super) mod completed_row;
 pub(super) mod gap;
 pub(super) mod holding_slot;
 pub(super) mod horizon;

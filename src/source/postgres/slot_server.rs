@@ -12,10 +12,10 @@ use futures_util::stream::{BoxStream, StreamExt};
 
 use super::{
     Addition, CatalogWrites, Database, Facts, FirstStartFacts, Horizon, Inbound, LastInspection,
-    Observation, OrderFacts, RecordedSlot, ReplicationStream, RestoredRows, RouteStats, RowReader,
-    Server, SlotFacts, SlotOwner, SlotReader, SnapshotSession, SourceError, SourceOptions,
-    Standbys, StateComments, StoredSize, StreamFacts, SystemIdentity, TableHistories,
-    TimelineSwitch, TupleVersion, VersionVisitor, lock_wait,
+    Observation, OrderFacts, RecordedSlot, ReplicationStream, RestoredRows, RouteStats,
+    RowCompletion, RowReader, RowSearch, Server, SlotFacts, SlotOwner, SlotReader, SnapshotSession,
+    SourceError, SourceOptions, Standbys, StateComments, StoredSize, StreamFacts, SystemIdentity,
+    TableHistories, TimelineSwitch, TupleVersion, VersionVisitor, lock_wait,
 };
 use crate::model::{
     Column, ConnectorIdentity, Lsn, Relation, RelationId, SlotName, TableFacts, TableName,
@@ -279,6 +279,7 @@ slot_session! {
         fn table_facts(id: RelationId) -> TableFacts;
         fn tables_facts(ids: &[RelationId]) -> HashMap<RelationId, TableFacts>;
         fn add_former_types(facts: TableFacts, relation: &Relation, names: &TypeNames) -> TableFacts;
+        fn find_completion(search: &RowSearch) -> RowCompletion;
         fn histories(tables: &[RelationId], slot: &SlotName, event: Option<Xid>) -> TableHistories;
 
         // Snapshots and backfills

@@ -143,9 +143,19 @@ pub struct CapturedInsert {
     pub row: StoredRow,
 }
 
+/// What to read from a change table.
+struct ChangeSelection<'c> {
+    /// The columns, with `None` for those that are to be NULL.
+    columns: Vec<Option<&'c Column>>,
+    /// Whether the rows after updates are read too.
+    has_updates: bool,
+}
+
 /// A captured insert, with its commit time as the server has recorded it.
 struct TimedInsert {
     insert: CapturedInsert,
+    /// Whether the row is the result of an update instead.
+    is_update: bool,
     /// `None` if the cleanup job has already removed the time.
     time: Option<EntryTime>,
 }
@@ -312,29 +322,37 @@ impl ChangeLog {
         until: LogPosition,
         limit: usize,
     ) -> Result<Vec<CapturedInsert>, SqlServerError> {
-        let columns: Vec<_> = relation.columns.iter().map(Some).collect();
-        let batch = self.read_batch(instance, &columns, after, until, limit, usize::MAX);
+        let selection = ChangeSelection {
+            columns: relation.columns.iter().map(Some).collect(),
+            has_updates: false,
+        };
+        let batch = self.read_batch(instance, &selection, after, until, limit, usize::MAX);
         let (changes, _) = batch.await?;
         Ok(changes.into_iter().map(|change| change.insert).collect())
     }
 
-    /// Like [`Self::read_inserts`], but ends with the position that reaches `max_bytes`, and has
-    /// NULL for the columns that are `None`. Also returns whether more changes may follow.
+    /// Like [`Self::read_inserts`], but ends with the position that reaches `max_bytes`, and reads
+    /// what is selected. Also returns whether more changes may follow.
     async fn read_batch(
         &self,
         instance: &CaptureInstance,
-        columns: &[Option<&Column>],
+        selection: &ChangeSelection<'_>,
         after: ChangePosition,
         until: LogPosition,
         max_rows: usize,
         max_bytes: usize,
     ) -> Result<(Vec<TimedInsert>, bool), SqlServerError> {
         const METADATA_COLUMNS: usize = 5;
-        let columns = columns.iter();
+        let columns = selection.columns.iter();
         let columns = columns.map(|column| column.map_or("NULL".to_owned(), select_expression));
-        let columns: Vec<String> = columns.collect();
+        let mut columns: Vec<String> = columns.collect();
+        let mut operations = "= 2";
+        if selection.has_updates {
+            columns.push("__$operation".to_owned());
+            operations = "IN (2, 4)";
+        }
         let sql = format!(
-            "SELECT TOP (@P1) WITH TIES __$start_lsn, __$command_id, __$seqval, (SELECT DATEDIFF_BIG(microsecond, '19700101', tran_end_time) FROM cdc.lsn_time_mapping WHERE start_lsn = __$start_lsn), DATEPART(TZOFFSET, SYSDATETIMEOFFSET()), {} FROM {} WHERE __$operation = 2 AND __$start_lsn >= CONVERT(binary(10), @P2, 1) AND __$start_lsn <= CONVERT(binary(10), @P3, 1) AND (__$start_lsn > CONVERT(binary(10), @P2, 1) OR __$command_id > @P4 OR __$command_id = @P4 AND __$seqval > CONVERT(binary(10), @P5, 1)) ORDER BY __$start_lsn, __$command_id, __$seqval",
+            "SELECT TOP (@P1) WITH TIES __$start_lsn, __$command_id, __$seqval, (SELECT DATEDIFF_BIG(microsecond, '19700101', tran_end_time) FROM cdc.lsn_time_mapping WHERE start_lsn = __$start_lsn), DATEPART(TZOFFSET, SYSDATETIMEOFFSET()), {} FROM {} WHERE __$operation {operations} AND __$start_lsn >= CONVERT(binary(10), @P2, 1) AND __$start_lsn <= CONVERT(binary(10), @P3, 1) AND (__$start_lsn > CONVERT(binary(10), @P2, 1) OR __$command_id > @P4 OR __$command_id = @P4 AND __$seqval > CONVERT(binary(10), @P5, 1)) ORDER BY __$start_lsn, __$command_id, __$seqval",
             columns.join(", "),
             quoted(&instance.change_table()),
         );
@@ -353,6 +371,7 @@ impl ChangeLog {
             };
             let time = EntryTime::from_row(&row, 3);
 
+            let operation = row.0.pop_if(|_| selection.has_updates).flatten();
             row.0.drain(..METADATA_COLUMNS.min(row.0.len()));
             let row = StoredRow::from_texts(row.0);
             let size = row.size();
@@ -362,6 +381,7 @@ impl ChangeLog {
                     committed: time.map_or(0, EntryTime::unix_micros),
                     row,
                 },
+                is_update: operation.as_deref() == Some("4"),
                 time,
             };
             batch.add(place, change, size);

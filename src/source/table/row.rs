@@ -34,6 +34,8 @@ struct Annotations {
     defects: Vec<RowDefect>,
     /// The row before an update of its primary key, with at least that key's values.
     old_key: Option<StoredRow>,
+    /// The columns that an update has left unchanged, and for which the log has no value.
+    unchanged: Vec<usize>,
 }
 
 enum RowData {
@@ -69,8 +71,53 @@ impl StoredRow {
         if defects.is_empty() {
             return Self(data, None);
         }
-        let old_key = None;
-        Self(data, Some(Box::new(Annotations { defects, old_key })))
+        let annotations = Annotations {
+            defects,
+            ..Annotations::default()
+        };
+        Self(data, Some(Box::new(annotations)))
+    }
+
+    /// Returns the row after an update, which may lack the values that it has left unchanged.
+    ///
+    /// # Errors
+    /// Fails if a value is not valid UTF-8.
+    pub(crate) fn merge(earlier: &Row<'_>, update: &Row<'_>) -> Result<Self, InvalidRow> {
+        let is_unchanged = |index| update.get(index) == Some(Value::Unchanged);
+        let mut builder = RowBuilder::default();
+        for index in 0..update.len() {
+            let value = if is_unchanged(index) {
+                earlier.get(index)
+            } else {
+                update.get(index)
+            };
+            match value.unwrap_or(Value::Unchanged) {
+                Value::Null => builder.push_null(),
+                Value::Unchanged => builder.push_unchanged(),
+                Value::Text(bytes) => builder.push(|text| {
+                    let value = str::from_utf8(bytes);
+                    text.push_str(value.map_err(|error| InvalidRow(error.to_string()))?);
+                    Ok::<_, InvalidRow>(true)
+                })?,
+            }
+        }
+
+        let remains = |defect: &&RowDefect| match defect {
+            RowDefect::Inconvertible { index, .. } => is_unchanged(*index),
+            RowDefect::MissingPayload(_) => false,
+        };
+        let defects = earlier.defects().iter().filter(remains);
+        builder.defects = defects.chain(update.defects()).cloned().collect();
+        Ok(builder.finish())
+    }
+
+    /// Takes the values of another row, but keeps any [old key](Self::old_key).
+    pub(crate) fn replace_values(&mut self, row: Self) {
+        let old_key = self.1.take().and_then(|annotations| annotations.old_key);
+        *self = match old_key {
+            Some(before) => row.with_old_key(before),
+            None => row,
+        };
     }
 
     /// Marks the row as the result of an update that changed the primary key of `before`.
@@ -163,10 +210,11 @@ impl StoredRow {
             (0..self.len()).map(value).collect::<Result<_, _>>()?
         };
 
-        Ok(match &self.1 {
-            Some(annotations) => row.with_defects(&annotations.defects),
-            None => row,
-        })
+        let Some(annotations) = &self.1 else {
+            return Ok(row);
+        };
+        let row = row.with_unchanged(&annotations.unchanged);
+        Ok(row.with_defects(&annotations.defects))
     }
 
     /// Returns the value at `index`, or `None` for NULL.
@@ -204,6 +252,7 @@ pub(in crate::source) struct RowBuilder {
     text: String,
     ranges: Vec<Option<Range<usize>>>,
     defects: Vec<RowDefect>,
+    unchanged: Vec<usize>,
 }
 
 impl RowBuilder {
@@ -212,6 +261,12 @@ impl RowBuilder {
 
     pub(in crate::source) fn push_null(&mut self) {
         self.ranges.push(None);
+    }
+
+    /// Adds a value that an update has left unchanged, and that the log omits.
+    pub(in crate::source) fn push_unchanged(&mut self) {
+        self.unchanged.push(self.ranges.len());
+        self.push_null();
     }
 
     /// Adds the value that `write` appends, or NULL if it returns `false`. After an error, the row
@@ -252,6 +307,11 @@ impl RowBuilder {
         let data = RowData::Packed(text, self.ranges.clone());
         self.text.clear();
         self.ranges.clear();
-        StoredRow::with_defects(data, std::mem::take(&mut self.defects))
+
+        let mut row = StoredRow::with_defects(data, std::mem::take(&mut self.defects));
+        if !self.unchanged.is_empty() {
+            row.1.get_or_insert_default().unchanged = std::mem::take(&mut self.unchanged);
+        }
+        row
     }
 }

@@ -9,7 +9,7 @@ pub use super::writer::Rows;
 use super::writer::{IdType, new_event, transaction_sql};
 use crate::support::missing_events::{replay_commands, run_as_printed};
 use crate::support::services::Services;
-use crate::support::topic::{self, TopicReader};
+use crate::support::topic::{self, Record, TopicReader};
 
 /// The table that a deployment lists at first.
 pub const OUTBOX: &str = "outbox";
@@ -417,6 +417,11 @@ impl Deployment {
 
     pub fn allow_duplicates(&mut self) {
         self.oracle.allows_duplicates = true;
+    }
+
+    /// Returns the records of the ordinary events, for a scenario that judges them itself.
+    pub fn read_records(&self) -> Vec<Record> {
+        topic::read_all(&self.kafka, &format!("{}.{ORDER}", self.source.name()))
     }
 
     pub fn read_missing(&mut self) -> Vec<usize> {

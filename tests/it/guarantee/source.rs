@@ -85,6 +85,12 @@ pub trait Source {
         self.execute_as_application(&sql).await;
     }
 
+    /// Makes the log contain the columns that were added to the first outbox.
+    async fn log_new_columns(&self) {}
+
+    /// Makes the log contain the updates of the outboxes.
+    async fn log_updates(&self) {}
+
     /// Creates a table with an integer `id`, the text columns `aggregatetype`, `aggregateid` and
     /// `payload`, and a creation time. It belongs to the application.
     async fn create_table(&self, table: &str);

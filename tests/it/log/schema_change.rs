@@ -120,40 +120,47 @@ async fn older_rows_are_delivered_before_missing_column_error() {
     assert_eq!(keys(&database), ["1", "2", "3"]);
 }
 
-/// A header is configured for a column that older rows do not have.
+const PLACEMENT_OPTION: &str = "transforms.outbox.table.fields.additional.placement";
+
+/// Only a header may be left out, and only if its column was added after the row was written.
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_predating_header_column_fail_or_omit_header() {
+async fn row_that_lacks_any_other_placed_column_stops_delivery() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let mut setup = Setup::new(&database);
     assert_eq!(setup.start().await.stop().await, 0);
     database.execute(&insert_sql("1")).await;
     database
-        .execute(&format!(
-            "ALTER TABLE outbox ADD tenant text; ALTER TABLE outbox ALTER tenant SET DEFAULT 'acme'; {}",
-            insert_sql("2")
-        ))
+        .execute("ALTER TABLE outbox ADD tenant text; ALTER TABLE outbox RENAME type TO kind")
         .await;
-    setup.set(
-        "transforms.outbox.table.fields.additional.placement",
-        "type:header:eventType,tenant:header",
-    );
-    let mut outboxd = setup.spawn();
-    outboxd.wait_for_state(State::Failed).await;
-    let log = outboxd.log();
-    assert!(
-        log.contains("'tenant' (specified by transforms.outbox.table.fields.additional.placement) does not exist"),
-        "{log}"
-    );
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-    setup.set(
-        "transforms.outbox.table.fields.additional.error.on.missing",
-        "false",
-    );
-    let _outboxd = setup.start().await;
+
+    for (placement, cause, reason) in [
+        (
+            "kind:header",
+            "event_rejected",
+            "renamed or added column 'kind'",
+        ),
+        (
+            "tenant:envelope",
+            "event_rejected",
+            "migration added column 'tenant'",
+        ),
+        ("tennant:header", "table_unusable", "'tennant'"),
+    ] {
+        setup.set(PLACEMENT_OPTION, placement);
+        let mut outboxd = setup.spawn();
+        outboxd.wait_for_state(State::Failed).await;
+        outboxd.wait_for_problem(cause, reason).await;
+        assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    }
+
+    // The stream's first description lacks the column, and its later one too.
+    setup.set(PLACEMENT_OPTION, "tenant:header");
+    let outboxd = setup.start().await;
     database.wait_until_confirmed().await;
-    let tenants: Vec<Option<String>> = records(&database)
-        .iter()
-        .map(|record| record.header("tenant"))
-        .collect();
-    assert_eq!(tenants, [None, Some("acme".to_owned())]);
+    let insert = insert_sql("2").replace(" type,", " kind,");
+    database
+        .execute(&format!("ALTER TABLE outbox DROP tenant; {insert}"))
+        .await;
+    outboxd.wait_for_state(State::Failed).await;
+    assert_eq!(keys(&database), ["1"]);
 }

@@ -12,6 +12,7 @@ use super::{CdcState, Change, INVALID_OBJECT_NAME, lsn_to_value, parse_lsn};
 pub(super) const FILL_COMMAND_IDS: &str = "UPDATE [cdc].[{}_CT] SET __$command_id = 0 WHERE __$start_lsn IN (SELECT __$start_lsn FROM [cdc].[{}_CT] WHERE __$command_id IS NULL)";
 
 pub(super) const SEARCH_DELETES: &str = "SELECT COUNT(*), MIN(__$operation), MIN(__$start_lsn) FROM (SELECT TOP (100000) __$start_lsn, __$operation FROM [cdc].[{}_CT] ORDER BY __$start_lsn DESC) AS newest";
+const OPERATION: &str = "__$operation";
 const UTC_OFFSET: &str = "DATEPART(TZOFFSET, SYSDATETIMEOFFSET())";
 
 impl MockSqlServer {
@@ -64,7 +65,7 @@ pub(super) fn search_deletes(cdc: &CdcState, name: &str) -> Result<Vec<ResultSet
 
 /// Returns the index of the column that a select list item reads, if any, and the item's type.
 fn resolve_item(table: &Table, item: &str) -> (Option<usize>, DataType) {
-    if ["NULL", UTC_OFFSET].contains(&item) {
+    if ["NULL", UTC_OFFSET, OPERATION].contains(&item) {
         return (None, DataType::Number);
     }
     let cast = match_pattern("CAST({} AS {})", item);
@@ -94,6 +95,8 @@ pub(super) fn select_inserts(
     let instance = state.cdc.instances.iter().find(|entry| entry.name == name);
     let instance = instance.ok_or(INVALID_OBJECT_NAME)?;
     let table = &state.tables[instance.table];
+    // Only the statement that also reads updates selects the operation.
+    let has_updates = items.ends_with(OPERATION);
     let items = split_top_level(items, ", ").into_iter();
     let items: Vec<_> = items.map(|item| resolve_item(table, item)).collect();
     let max_rows = usize::try_from(values[0].as_number()).unwrap();
@@ -106,7 +109,7 @@ pub(super) fn select_inserts(
     };
     let first = instance.changes.partition_point(is_excluded);
     let change_table = format!("cdc.{name}_CT");
-    let to_row = |change: &Change| {
+    let to_row = |(change, operation): (&Change, i64)| {
         let entry = state.cdc.entries.get(&change.commit);
         let mut row = vec![
             lsn_to_value(change.commit),
@@ -134,10 +137,22 @@ pub(super) fn select_inserts(
         if selects_offset {
             row[4] = Value::Number(state.utc_offset);
         }
+        if has_updates {
+            *row.last_mut().unwrap() = Value::Number(operation);
+        }
         Ok(row)
     };
-    let changes = instance.changes[first..].iter();
-    let changes = changes.take_while(|change| change.commit <= until);
+    let inserts = instance.changes[first..].iter().take(max_rows);
+    let updates = instance
+        .updates
+        .iter()
+        .filter(|change| has_updates && !is_excluded(change));
+    let inserts = inserts.map(|change| (change, 2));
+    let mut changes = Vec::from_iter(inserts.chain(updates.map(|change| (change, 4))));
+    changes.sort_by_key(|(change, _)| (change.commit, change.command, change.sequence));
+    let changes = changes
+        .into_iter()
+        .take_while(|(change, _)| change.commit <= until);
     let metadata = [DataType::Binary, DataType::Number].repeat(2).into_iter();
     Ok(vec![ResultSet {
         columns: metadata.chain(items.iter().map(|item| item.1)).collect(),

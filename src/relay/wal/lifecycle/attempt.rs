@@ -18,6 +18,7 @@ use crate::relay::wal::backfill::Backfiller;
 use crate::relay::wal::cluster;
 use crate::relay::wal::findings::SlotUse;
 use crate::relay::wal::first_start::PendingSnapshot;
+use crate::relay::wal::hold::MessageHold;
 use crate::relay::wal::live_stream::LiveStream;
 use crate::relay::wal::prepare::{PreparedStream, WalPreflight};
 use crate::relay::wal::recovery_slot::retry_if_lost;
@@ -103,6 +104,7 @@ impl WalRelay<'_> {
                 monitor: &self.monitor,
                 health,
             },
+            hold: MessageHold::new(&translator, prepared.publishes_updates),
             translator,
             delivery,
             transactions: TransactionTracker::new(&self.gaps, self.skip_state.as_mut(), status),
@@ -110,6 +112,7 @@ impl WalRelay<'_> {
                 selection: &source.tables,
                 outboxes: &mut self.outboxes,
                 unapplied: UnappliedRelations::default(),
+                current_columns: &prepared.current_columns,
                 monitor: &self.monitor,
                 server: &prepared.server,
             },

@@ -7,7 +7,9 @@ use tokio::time::timeout;
 use super::{CHECK_TIMEOUT, MonitorTask, ServerMonitor};
 use crate::model::{Begin, Relation, RelationId, TypeNames, Xid};
 use crate::relay::wal::relations::Catalog;
-use crate::source::postgres::{Server, SlotSession, SourceError, TableFacts, TableHistories};
+use crate::source::postgres::{
+    RowCompletion, RowSearch, Server, SlotSession, SourceError, TableFacts, TableHistories,
+};
 
 /// A catalog query for a specific server.
 pub(super) struct CatalogRequest {
@@ -18,6 +20,7 @@ pub(super) struct CatalogRequest {
 enum CatalogQuery {
     Facts(Relation, TypeNames, Option<Begin>, Reply<TableFacts>),
     Histories(Vec<RelationId>, Option<Xid>, Reply<TableHistories>),
+    Completion(RowSearch, Reply<RowCompletion>),
 }
 
 type Reply<T> = oneshot::Sender<Result<T, SourceError>>;
@@ -65,6 +68,11 @@ impl Catalog for MonitorCatalog<'_> {
         self.request(|reply| CatalogQuery::Histories(tables, xid, reply))
             .await
     }
+
+    async fn find_completion(&self, search: RowSearch) -> Result<RowCompletion, SourceError> {
+        self.request(|reply| CatalogQuery::Completion(search, reply))
+            .await
+    }
 }
 
 impl MonitorTask {
@@ -94,6 +102,14 @@ impl MonitorTask {
 
                 self.reply(&server, result, reply).await;
                 self.facts_cache = Some((stream, cache));
+            }
+            CatalogQuery::Completion(search, reply) => {
+                let query = async {
+                    let database = self.session_on(&server).await?;
+                    database.find_completion(&search).await
+                };
+                let result = timeout(CHECK_TIMEOUT, query).await;
+                self.reply(&server, result, reply).await;
             }
             CatalogQuery::Histories(tables, transaction, reply) => {
                 let slot = self.config.source.slot.clone();

@@ -1,14 +1,16 @@
 //! Turns pgoutput messages into the records that they would produce.
 
 use super::PendingEvent;
-use crate::config::PostgresSettings;
+use crate::config::{DeliveryOptions, PostgresSettings};
 use crate::model::{Lsn, Relation, TableSelection};
 use crate::relay::error::{EventLocation, Failure};
-use crate::relay::event::{OwnedRecord, translation};
+use crate::relay::event::{OwnedRecord, Release, translation};
 use crate::relay::run_id::new_run_id;
+use crate::relay::wal::completion::complete_row;
 use crate::relay::wal::cursor::StreamCursor;
 use crate::relay::wal::events;
-use crate::relay::wal::relations::{Catalog, UnappliedRelations, apply_relation};
+use crate::relay::wal::hold::MessageHold;
+use crate::relay::wal::relations::{Catalog, CurrentColumns, UnappliedRelations, apply_relation};
 use crate::source::postgres::pgoutput::{self, Message};
 use crate::source::postgres::walmsg::XLogData;
 use crate::source::postgres::{KnownOutboxes, SourceError, StreamFacts};
@@ -20,6 +22,9 @@ pub(super) struct StreamDecoder<'s> {
     pub(super) translator: EventTranslator,
     pub(super) outboxes: KnownOutboxes,
     pub(super) unapplied: UnappliedRelations,
+    pub(super) current_columns: CurrentColumns,
+    pub(super) hold: MessageHold,
+    pub(super) limits: DeliveryOptions,
     pub(super) cursor: StreamCursor,
 }
 
@@ -32,6 +37,9 @@ impl<'s> StreamDecoder<'s> {
 
         Ok(Self {
             tables: &config.source.tables,
+            current_columns: CurrentColumns::new(facts),
+            hold: MessageHold::new(&translator, facts.publishes_updates()),
+            limits: config.delivery,
             translator,
             outboxes,
             unapplied: UnappliedRelations::default(),
@@ -47,7 +55,11 @@ impl<'s> StreamDecoder<'s> {
     ) -> Result<Vec<PendingEvent>, Failure> {
         match pgoutput::decode(data.data).map_err(SourceError::from)? {
             Message::Begin(begin) => self.cursor.begin(begin),
-            Message::Commit(commit) => self.cursor.commit(commit.end_lsn),
+            Message::Commit(commit) => {
+                let events = self.read_held(Release::Commit, catalog).await;
+                self.cursor.commit(commit.end_lsn);
+                return events;
+            }
             Message::Origin { name, commit_lsn } => self.cursor.set_origin(name, commit_lsn),
             Message::Relation { relation, .. } => self.unapplied.insert(relation),
             Message::Type { oid, schema, name } => self.translator.register_type(oid, schema, name),
@@ -56,25 +68,73 @@ impl<'s> StreamDecoder<'s> {
                 let position = Position::from_non_transactional_message(end, data.send_time);
                 self.cursor.begin(position.begin);
                 let events = self
-                    .read_row(Message::Logical(message), data.start, catalog)
+                    .read_row(Message::Logical(message), data.start, false, catalog)
                     .await;
                 self.cursor.commit(end);
                 return events;
             }
-            message => return self.read_row(message, data.start, catalog).await,
+            message => return self.receive_row(message, &data, catalog).await,
         }
         Ok(Vec::new())
+    }
+
+    /// Holds or reads a row message, as delivery does.
+    async fn receive_row(
+        &mut self,
+        message: Message<'_>,
+        data: &XLogData<'_>,
+        catalog: &impl Catalog,
+    ) -> Result<Vec<PendingEvent>, Failure> {
+        let mut pending = Vec::new();
+        while let Some(relation) = self.unapplied.take_for(&message) {
+            if self.hold.is_redefined_by(&relation) {
+                pending.extend(self.read_held(Release::Early, catalog).await?);
+            }
+            self.handle_relation(&relation, catalog).await?;
+        }
+
+        if self.hold.add(&message, data, &self.translator)? {
+            let release = Release::Excess(self.limits);
+            pending.extend(self.read_held(release, catalog).await?);
+            return Ok(pending);
+        }
+
+        if let Some((relation, row)) = self.hold.needs_completion(&message, &self.translator)
+            && let Some(begin) = self.cursor.transaction()
+            && let Some(found) =
+                complete_row(relation, row, begin.xid, &self.translator, catalog).await?
+        {
+            let message = Message::Insert {
+                relation: relation.id,
+                row: found.to_row()?,
+            };
+            pending.extend(self.read_row(message, data.start, false, catalog).await?);
+            return Ok(pending);
+        }
+        pending.extend(self.read_row(message, data.start, false, catalog).await?);
+        Ok(pending)
+    }
+
+    async fn read_held(
+        &mut self,
+        release: Release,
+        catalog: &impl Catalog,
+    ) -> Result<Vec<PendingEvent>, Failure> {
+        let mut pending = Vec::new();
+        while let Some(held) = self.hold.pop(release, &self.translator)? {
+            let events = self.read_row(held.decode()?, held.lsn, held.is_applied, catalog);
+            pending.extend(events.await?);
+        }
+        Ok(pending)
     }
 
     async fn read_row(
         &mut self,
         message: Message<'_>,
         lsn: Lsn,
+        is_applied: bool,
         catalog: &impl Catalog,
     ) -> Result<Vec<PendingEvent>, Failure> {
-        while let Some(relation) = self.unapplied.take_for(&message) {
-            self.handle_relation(&relation, catalog).await?;
-        }
         self.cursor.move_to_row(lsn);
 
         let mut pending = Vec::new();
@@ -85,7 +145,9 @@ impl<'s> StreamDecoder<'s> {
             }
 
             let is_counted = events::is_counted(&self.translator, &message)?;
-            if let Some(event) = events::event_from_message(message, &self.cursor, &self.translator)
+            if !is_applied
+                && let Some(event) =
+                    events::event_from_message(message, &self.cursor, &self.translator)
             {
                 pending.extend(self.preview(&event, 1, catalog).await?);
             }
@@ -129,6 +191,7 @@ impl<'s> StreamDecoder<'s> {
                 _ => None,
             },
             record,
+            finding: self.translator.check_waiting_event(event),
         }))
     }
 
@@ -138,7 +201,16 @@ impl<'s> StreamDecoder<'s> {
         catalog: &impl Catalog,
     ) -> Result<(), Failure> {
         let (translator, outboxes) = (&mut self.translator, &mut self.outboxes);
-        apply_relation(relation, translator, outboxes, self.tables, catalog).await
+        let current = self.current_columns.after(self.cursor.transaction());
+        apply_relation(
+            relation,
+            translator,
+            outboxes,
+            self.tables,
+            current,
+            catalog,
+        )
+        .await
     }
 
     /// Returns the event's record or its conversion error, or `None` if the change is not an event.

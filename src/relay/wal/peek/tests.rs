@@ -28,7 +28,9 @@ use crate::relay::wal::relations::{Catalog, UnappliedRelations};
 use crate::router::ValueKind;
 use crate::source::postgres::pgoutput::Timestamp;
 use crate::source::postgres::walmsg::XLogData;
-use crate::source::postgres::{KnownOutboxes, SourceError, TableHistories};
+use crate::source::postgres::{
+    KnownOutboxes, RowCompletion, RowSearch, SourceError, TableHistories,
+};
 
 /// A line of `pgoutput.jsonl`.
 #[derive(Deserialize)]
@@ -60,6 +62,10 @@ impl Catalog for StoredCase {
 
     async fn histories(&self, _: Vec<RelationId>) -> Result<TableHistories, SourceError> {
         panic!("{}: a stored case has no table but the outbox", self.name)
+    }
+
+    async fn find_completion(&self, _: RowSearch) -> Result<RowCompletion, SourceError> {
+        panic!("{}: a Debezium file reads no rows", self.name)
     }
 }
 
@@ -99,6 +105,9 @@ async fn translate(
         translator: translation::translator(config, "run").unwrap(),
         outboxes: KnownOutboxes::default(),
         unapplied: UnappliedRelations::default(),
+        current_columns: Default::default(),
+        hold: Default::default(),
+        limits: config.delivery,
         cursor: Default::default(),
     };
     for message in &case.messages {

@@ -22,9 +22,9 @@ use crate::simulation::world::World;
 use crate::source::postgres::{
     Addition, CapturedTable, CatalogWrites, Comment, Database, Facts, FirstStartFacts, Horizon,
     LastInspection, Observation, OrderFacts, OutboxFacts, RecordedSlot, RestoredRows, RouteStats,
-    Server, SlotFacts, SlotOwner, SlotReader, SlotSession, SourceError, SourceOptions, Standbys,
-    StateComments, StoredSize, StreamFacts, TableHistories, TupleVersion, VersionVisitor,
-    WaitReporter,
+    RowCompletion, RowSearch, Server, SlotFacts, SlotOwner, SlotReader, SlotSession, SourceError,
+    SourceOptions, Standbys, StateComments, StoredSize, StreamFacts, TableHistories, TupleVersion,
+    VersionVisitor, WaitReporter,
 };
 use crate::source::table::{RowCondition, Table};
 
@@ -537,6 +537,10 @@ impl SlotSession for CatalogSession {
         _: &TypeNames,
     ) -> Result<TableFacts> {
         Ok(facts)
+    }
+
+    async fn find_completion(&self, _: &RowSearch) -> Result<RowCompletion> {
+        Ok(RowCompletion::None)
     }
 
     async fn histories(

@@ -39,8 +39,10 @@ pub(crate) enum RowError {
 /// A value in a row image.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cell<'a> {
-    /// The image does not have the column, or has only the changes to its value.
+    /// The image does not have the column.
     Absent,
+    /// The image has only the changes to a JSON value.
+    Partial,
     Null,
     Bytes(&'a [u8]),
 }
@@ -51,6 +53,8 @@ type Image<'a> = SmallVec<[Cell<'a>; 24]>;
 pub(crate) struct RowDecoder {
     columns: Vec<ColumnDecoder>,
     row: RowBuilder,
+    /// Whether [`Self::decode_updates`] returns anything.
+    pub(crate) wants_updates: bool,
 }
 
 impl RowDecoder {
@@ -70,6 +74,7 @@ impl RowDecoder {
         Ok(Self {
             columns: columns.collect(),
             row: RowBuilder::default(),
+            wants_updates: false,
         })
     }
 
@@ -124,6 +129,61 @@ impl RowDecoder {
         Ok(())
     }
 
+    /// Passes to `visit` each updated row that [`Self::decode`] leaves out, because it keeps its key.
+    pub(crate) fn decode_updates(
+        &mut self,
+        kind: RowsKind,
+        body: &[u8],
+        mut visit: impl FnMut(StoredRow),
+    ) -> Result<(), RowError> {
+        if !self.wants_updates || matches!(kind, RowsKind::Insert | RowsKind::Delete) {
+            return Ok(());
+        }
+
+        let mut fields = Fields(body);
+        if fields.packed() != u64::try_from(self.columns.len()).ok() {
+            return Err(MALFORMED_ROWS);
+        }
+        let bitmap_bytes = self.columns.len().div_ceil(8);
+        let old_columns = fields.take(bitmap_bytes).ok_or(MALFORMED_ROWS)?;
+        let new_columns = fields.take(bitmap_bytes).ok_or(MALFORMED_ROWS)?;
+
+        let has_key = self.columns.iter().any(|column| column.is_key);
+        let mut old = Image::new();
+        let mut new = Image::new();
+        while !fields.0.is_empty() {
+            let remaining = fields.0.len();
+            let images = [(old_columns, &mut old), (new_columns, &mut new)];
+            if self.read_update(&mut fields, kind, images).is_none() || fields.0.len() == remaining
+            {
+                return Err(MALFORMED_ROWS);
+            }
+
+            if !has_key {
+                // The event's ID identifies such a row, and the update can have changed it.
+                let before = self.build_updated(&old);
+                visit(self.build_updated(&new).with_old_key(before));
+            } else if !self.has_new_key(&old, &new) {
+                visit(self.build_updated(&new));
+            }
+        }
+        Ok(())
+    }
+
+    /// Builds a row of an update, whose image can lack the values that are unchanged.
+    fn build_updated(&mut self, image: &Image<'_>) -> StoredRow {
+        for (column, cell) in self.columns.iter().zip(image) {
+            match cell {
+                _ if !column.is_used => self.row.push_null(),
+                Cell::Null => self.row.push_null(),
+                Cell::Bytes(bytes) => column.push(&mut self.row, bytes),
+                Cell::Absent => self.row.push_unchanged(),
+                Cell::Partial => column.push_partial(&mut self.row),
+            }
+        }
+        self.row.finish()
+    }
+
     /// Splits an image with the columns of the bitmap `present` into its values.
     fn read_image<'a>(
         &self,
@@ -169,7 +229,7 @@ impl RowDecoder {
             *new = match *new {
                 Cell::Absent => *old,
                 Cell::Bytes([]) if is_partial => *old,
-                Cell::Bytes(_) if is_partial => Cell::Absent,
+                Cell::Bytes(_) if is_partial => Cell::Partial,
                 cell => cell,
             };
         }
@@ -191,7 +251,7 @@ impl RowDecoder {
                 _ if !is_wanted(column) => self.row.push_null(),
                 Cell::Null => self.row.push_null(),
                 Cell::Bytes(bytes) => column.push(&mut self.row, bytes),
-                Cell::Absent => {
+                Cell::Absent | Cell::Partial => {
                     self.row = RowBuilder::default();
                     return Err(column.missing());
                 }

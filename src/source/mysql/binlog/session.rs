@@ -37,6 +37,7 @@ use crate::source::mysql::catalog;
 use crate::source::mysql::connection::Connection;
 use crate::source::mysql::error::MySqlError;
 use crate::source::table::FetchSize;
+use crate::source::table::Table;
 use reading::Reading;
 
 /// No successor disconnects a suspended watcher, whose full socket can block commits.
@@ -191,6 +192,19 @@ impl ChangeSession for BinlogSession {
         inspection.bypass = logging.find_bypass(&outboxes).map(|bypass| bypass.cause);
         *self.outboxes.get_mut() = outboxes;
         Ok(inspection)
+    }
+
+    fn may_have_migrated(&self, table: &Table, after: &SourcePosition) -> bool {
+        let Ok(position) = after.get::<BinlogPosition>() else {
+            return false;
+        };
+        let Some(known) = position.tables.columns(table.name()) else {
+            return true;
+        };
+
+        let current = table.relation.columns.iter();
+        let current = current.map(|column| column.name.as_str());
+        !current.eq(known.iter().map(|column| column.name()))
     }
 
     fn position_store(&mut self) -> Option<&mut dyn PositionStore> {

@@ -11,8 +11,8 @@ use crate::model::Xid;
 use crate::source::postgres::{Database, SourceError};
 
 /// The time after which the wait is reported, and continues as a retry.
-const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(2);
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
+pub(super) const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Lists the transactions that hold an exclusive lock on a table or type. The lock of NOTIFY belongs
 /// to no database.

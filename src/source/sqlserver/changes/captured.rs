@@ -4,8 +4,11 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
-use super::{CaptureInstance, ChangeLog, LogPosition, ResumePoint};
-use crate::model::{Column, MatchError, RelationId, TableKind, TableName, TableSelection};
+use super::{CaptureInstance, ChangeLog, ChangeSelection, LogPosition, ResumePoint};
+use crate::model::{
+    Column, ColumnMigrations, LaterColumns, MatchError, RelationId, TableKind, TableName,
+    TableSelection,
+};
 use crate::source::DatabaseError;
 use crate::source::changes::ChangeContext;
 use crate::source::sqlserver::SqlServerError;
@@ -34,14 +37,22 @@ pub(super) struct CapturedSchema {
     table: Table,
     /// Whether events use each column.
     is_used: Vec<bool>,
+    wants_updates: bool,
 }
 
 impl CapturedSchema {
     /// Returns the columns, with `None` for those that no event uses.
-    pub(super) fn used_columns(&self) -> Vec<Option<&Column>> {
+    fn used_columns(&self) -> Vec<Option<&Column>> {
         let columns = self.table.relation.columns.iter().zip(&self.is_used);
         let columns = columns.map(|(column, is_used)| is_used.then_some(column));
         columns.collect()
+    }
+
+    pub(super) fn selection(&self) -> ChangeSelection<'_> {
+        ChangeSelection {
+            columns: self.used_columns(),
+            has_updates: self.wants_updates,
+        }
     }
 
     /// Fails if the columns have changed. If this succeeds after a read, the rows have the types
@@ -79,13 +90,20 @@ impl CapturedTables {
         instances.retain(|it| !it.start.is_none() || !started.contains(&it.source));
         let keys = Vec::from_iter(instances.iter().map(schema_key));
         self.schemas.retain(|key, _| keys.contains(key));
-        for instance in &instances {
-            if let Entry::Vacant(entry) = self.schemas.entry(schema_key(instance)) {
-                entry.insert(
-                    load_schema(log, instance, selection, context)
-                        .await?
-                        .map(Arc::new),
-                );
+
+        // A table's newest instance has its current columns, so it is loaded first.
+        for of_table in instances.chunk_by(|a, b| a.source == b.source) {
+            let mut newest = None;
+            for instance in of_table.iter().rev() {
+                let schema = match self.schemas.entry(schema_key(instance)) {
+                    Entry::Occupied(entry) => entry.into_mut(),
+                    Entry::Vacant(entry) => {
+                        let schema =
+                            load_schema(log, instance, newest.as_deref(), selection, context);
+                        entry.insert(schema.await?.map(Arc::new))
+                    }
+                };
+                newest = newest.or_else(|| schema.clone());
             }
         }
         instances.retain(|candidate| self.schema(candidate).is_some());
@@ -176,6 +194,7 @@ pub(super) struct LogRange<'t> {
 async fn load_schema(
     log: &ChangeLog,
     instance: &CaptureInstance,
+    newest: Option<&CapturedSchema>,
     selection: &TableSelection,
     context: &mut dyn ChangeContext,
 ) -> Result<Option<CapturedSchema>, DatabaseError> {
@@ -190,11 +209,22 @@ async fn load_schema(
         return Ok(None);
     }
     log.require_visible(instance).await?;
-    let table = log.columns(instance, table).await?.to_table();
+    let mut table = log.columns(instance, table).await?.to_table();
+    if let Some(newest) = newest {
+        let columns = newest.table.relation.columns.iter();
+        let names = Vec::from_iter(columns.map(|column| column.name.clone()));
+        table.facts.later_columns =
+            LaterColumns::find(&table.relation, &names, ColumnMigrations::Add);
+    }
+
     let Some(is_used) = context.register(&table)? else {
         return Ok(None);
     };
-    let schema = CapturedSchema { table, is_used };
+    let schema = CapturedSchema {
+        table,
+        is_used,
+        wants_updates: context.wants_updates(),
+    };
     let used = schema.used_columns().into_iter().flatten();
     let usage = TableUse::read_only(used.map(|column| column.name.clone()));
     log.declare_use(instance, usage);

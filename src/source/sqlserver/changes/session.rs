@@ -21,6 +21,7 @@ use crate::source::changes::{
     PendingCount, PositionStore, Result, SideRecord, SourcePosition,
 };
 use crate::source::table::FetchSize;
+use crate::source::table::Table;
 
 /// A connection, with what it knows about one connector's change tables and positions.
 pub(crate) struct ChangeTableSession {
@@ -166,6 +167,10 @@ impl ChangeSession for ChangeTableSession {
 
     async fn inspect(&mut self, context: &mut dyn ChangeContext) -> Result<LogInspection> {
         self.inspect_tables(context).await
+    }
+
+    fn may_have_migrated(&self, table: &Table, _: &SourcePosition) -> bool {
+        !table.facts.later_columns.added.is_empty()
     }
 
     fn position_store(&mut self) -> Option<&mut dyn PositionStore> {

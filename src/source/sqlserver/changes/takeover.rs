@@ -43,7 +43,7 @@ impl ChangeTableSession {
         while window.needs_fetch() {
             window.fetch(&self.log).await?;
             while let Some((_, change)) = window.pop() {
-                count += u64::from(change.insert.place.sequence <= last);
+                count += u64::from(!change.is_update && change.insert.place.sequence <= last);
             }
         }
         Ok(count)

@@ -32,6 +32,13 @@ fn open() -> (ChangeLog, CaptureInstance) {
     (log, instance)
 }
 
+fn one_unused_column() -> super::ChangeSelection<'static> {
+    super::ChangeSelection {
+        columns: vec![None],
+        has_updates: false,
+    }
+}
+
 /// Examines a table that has lost no rows. Replies that the test has prepared take precedence.
 async fn find_deletions(log: &ChangeLog) -> Deletions {
     for _ in 0..2 {
@@ -60,7 +67,7 @@ async fn statements_match_the_snapshot() {
     let after = ChangePosition::after(start);
     out.run(
         "read",
-        log.read_batch(&instance, &[None], after, end.lsn, 10, 100),
+        log.read_batch(&instance, &one_unused_column(), after, end.lsn, 10, 100),
     )
     .await;
     out.run("commit time", log.point_at(start)).await;
@@ -104,7 +111,8 @@ async fn change_whose_order_is_unknown_fails_the_read() {
     let after = ChangePosition::after(LogPosition::NONE);
     for row in [[START, "NULL", START], ["NULL", "1", START]] {
         reply("WITH TIES", &[&row]);
-        let read = log.read_batch(&instance, &[None], after, instance.start, 10, 100);
+        let selection = one_unused_column();
+        let read = log.read_batch(&instance, &selection, after, instance.start, 10, 100);
         assert!(read.await.is_err(), "{row:?}");
         assert_eq!(take_statements().len(), 1);
     }

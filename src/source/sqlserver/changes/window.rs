@@ -74,7 +74,16 @@ impl ChangeWindow {
         while let Some((relation, change)) = self.pop() {
             let insert = change.insert;
             let commit = insert.place.commit;
-            if self.open_commit.as_ref().map(|open| open.lsn) != Some(commit) {
+            let is_open = self.open_commit.as_ref().map(|open| open.lsn) == Some(commit);
+            if change.is_update {
+                // An update can complete only an event of its own transaction.
+                if is_open {
+                    batch.changes.push(Change::Update(relation, insert.row));
+                }
+                continue;
+            }
+
+            if !is_open {
                 let after_commit = ResumePoint {
                     lsn: commit,
                     last_commit: change.time.map(EntryTime::to_commit_time),
@@ -149,10 +158,10 @@ impl TableCursor {
 
     /// Returns the next changes, and whether more follow.
     async fn fetch(&self, log: &ChangeLog) -> Result<(Vec<TimedInsert>, bool), SqlServerError> {
-        let columns = self.schema.used_columns();
+        let selection = self.schema.selection();
         let fetch_future = log.read_batch(
             &self.instance,
-            &columns,
+            &selection,
             self.fetched_position,
             self.until,
             self.fetch_size.rows(),

@@ -114,6 +114,10 @@ impl Source for ChangeTables {
         self.mock.run(&sql);
     }
 
+    async fn log_new_columns(&self) {
+        self.mock.add_instance(0, "_2");
+    }
+
     async fn create_table(&self, table: &str) {
         self.mock.run(&format!(
             "CREATE TABLE dbo.{table} (id bigint NOT NULL PRIMARY KEY, aggregatetype nvarchar(64) NULL, \

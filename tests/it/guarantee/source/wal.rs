@@ -45,6 +45,11 @@ impl Wal {
         Self::with_role(publication, Role::for_this_test()).await
     }
 
+    /// Creates a database for a scenario about the mapping of events, which change events do not have.
+    pub async fn routed() -> Self {
+        Self::with_form(Publication::OfOutboxes, Role::for_this_test(), Form::Routed).await
+    }
+
     pub async fn with_role(publication: Publication, role: Role) -> Self {
         Self::with_form(publication, role, Form::requested()).await
     }
@@ -135,6 +140,11 @@ impl Source for Wal {
 
     fn qualify(&self, table: &str) -> String {
         format!("public.{table}")
+    }
+
+    async fn log_updates(&self) {
+        self.alter_publication("SET (publish = 'insert, update')")
+            .await;
     }
 
     fn can_prove_repairs(&self) -> bool {

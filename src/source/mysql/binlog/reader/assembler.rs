@@ -43,6 +43,8 @@ pub(super) struct Question<'a> {
     pub(super) transaction: TransactionMark,
     pub(super) earlier: Option<&'a [KnownColumn]>,
     pub(super) setting: Option<&'a [KnownColumn]>,
+    /// The name by which the operator's setting refers to the transaction.
+    pub(super) transaction_name: String,
 }
 
 /// How to handle the rows of a [`Question`]'s table.
@@ -520,9 +522,19 @@ impl Assembler {
         match &mut table.handling {
             Handling::Ignore | Handling::Position => {}
             Handling::Decode(relation, decoder) => {
-                let decoded = decoder.decode(rows.kind, rows.rest, |row| {
-                    self.held_bytes += row.size() + CHANGE_BYTES;
-                    self.held.push((number, *relation, row));
+                // An update can complete only an event of its own transaction.
+                let mut decoded = Ok(());
+                if open.has_returned_begin || !self.held.is_empty() {
+                    decoded = decoder.decode_updates(rows.kind, rows.rest, |row| {
+                        self.held_bytes += row.size() + CHANGE_BYTES;
+                        self.held.push((number, Change::Update(*relation, row)));
+                    });
+                }
+                let decoded = decoded.and_then(|()| {
+                    decoder.decode(rows.kind, rows.rest, |row| {
+                        self.held_bytes += row.size() + CHANGE_BYTES;
+                        self.held.push((number, Change::Insert(*relation, row)));
+                    })
                 });
                 let blockage = decoded
                     .err()
@@ -556,10 +568,14 @@ impl Assembler {
     }
 
     fn find_setting(&self, table: &MappedTable) -> Option<&[KnownColumn]> {
+        self.column_names
+            .find(&self.name_transaction()?, &table.name)
+    }
+
+    fn name_transaction(&self) -> Option<String> {
         let mark = self.open.as_ref()?.transaction.mark;
         let place = self.position.transaction_at(mark.start).to_string();
-        let transaction = ColumnNames::name_transaction(&place, mark.checksum);
-        self.column_names.find(&transaction, &table.name)
+        Some(ColumnNames::name_transaction(&place, mark.checksum))
     }
 
     /// Returns the details of [`Need::Columns`].
@@ -570,6 +586,7 @@ impl Assembler {
             transaction: self.open.as_ref()?.transaction.mark,
             earlier: self.position.tables.columns(&table.key),
             setting: self.find_setting(table),
+            transaction_name: self.name_transaction()?,
         })
     }
 
@@ -639,7 +656,7 @@ impl Assembler {
 
     fn release(&mut self, keeps: impl Fn(u64) -> bool) {
         let Some(open) = &mut self.open else { return };
-        for (_, relation, row) in self.held.drain(..).filter(|row| keeps(row.0)) {
+        for (_, change) in self.held.drain(..).filter(|row| keeps(row.0)) {
             if !std::mem::replace(&mut open.has_returned_begin, true) {
                 let position = self.position.transaction_at(open.transaction.mark.start);
                 self.output.push(Change::Begin {
@@ -648,7 +665,7 @@ impl Assembler {
                 });
                 self.has_moved = false;
             }
-            self.output.push(Change::Insert(relation, row));
+            self.output.push(change);
         }
         self.held_bytes = 0;
     }

@@ -9,10 +9,10 @@ use super::assembler::{Answer, Assembler, Question};
 use super::maps::Handling;
 use super::migrations::Migrations;
 use super::reports::Blockage;
-use crate::model::{RelationId, TableName};
+use crate::model::{ColumnMigrations, LaterColumns, Relation, RelationId, TableName};
 use crate::source::changes::{ChangeContext, Result};
 use crate::source::mysql::binlog::columns::{
-    ColumnDoubt, ColumnEvidence, KnownColumn, describe_settled,
+    ColumnDoubt, ColumnEvidence, ColumnNames, KnownColumn, describe_settled,
 };
 use crate::source::mysql::binlog::event::BinlogEvent;
 use crate::source::mysql::binlog::lookahead::{Lookahead, LookaheadProgress};
@@ -167,6 +167,7 @@ impl ColumnNamer {
             if !is_outbox {
                 return Ok(Some(Answer::Handle(Handling::Ignore, None)));
             }
+            self.registrar.current = CurrentColumns::new(current.as_ref(), &question);
         }
         let map = match TableMap::parse(question.table.columns.as_deref().unwrap_or_default()) {
             Ok(map) => self.apply_setting(map, &question),
@@ -259,9 +260,47 @@ impl<'a> Question<'a> {
     }
 }
 
+/// The columns that a question's table has in the catalog.
+#[derive(Default)]
+struct CurrentColumns {
+    names: Vec<String>,
+    /// The operator's setting for the question's rows, without the names.
+    setting_template: String,
+}
+
+impl CurrentColumns {
+    fn new(current: Option<&TableDefinition>, question: &Question<'_>) -> Self {
+        let columns = current.into_iter().flat_map(|table| &table.columns);
+        Self {
+            names: columns.map(|column| column.name.clone()).collect(),
+            setting_template: ColumnNames::template(
+                &question.transaction_name,
+                &question.table.name,
+            ),
+        }
+    }
+
+    fn find_later(&self, relation: &Relation) -> LaterColumns {
+        // A start refuses options that name a column which the catalog no longer has.
+        let remedy = format!(
+            "to deliver the events from before that migration, set \"{}\" with those columns in that \
+             order, under their current names, and restart outboxd",
+            self.setting_template
+        );
+        LaterColumns {
+            rename_remedy: Some(remedy),
+            ..LaterColumns::find(relation, &self.names, ColumnMigrations::Any)
+        }
+    }
+}
+
 /// Registers definitions with the connector, each under one ID for its table's name.
 #[derive(Default)]
-pub(super) struct DefinitionRegistry(HashMap<TableName, RelationId>);
+pub(super) struct DefinitionRegistry {
+    relations: HashMap<TableName, RelationId>,
+    /// Today's columns of the table that is being asked about.
+    current: CurrentColumns,
+}
 
 impl DefinitionRegistry {
     pub(super) fn answer(
@@ -286,9 +325,12 @@ impl DefinitionRegistry {
         context: &mut dyn ChangeContext,
     ) -> Result<Answer> {
         let name = &definition.name;
-        let next = RelationId(FIRST_RELATION | self.0.len() as u32);
-        let relation = *self.0.entry(name.clone()).or_insert(next);
-        let used = match context.register(&definition.to_table(relation, options)) {
+        let next = RelationId(FIRST_RELATION | self.relations.len() as u32);
+        let relation = *self.relations.entry(name.clone()).or_insert(next);
+        let mut table = definition.to_table(relation, options);
+        table.facts.later_columns = self.current.find_later(&table.relation);
+
+        let used = match context.register(&table) {
             Ok(Some(used)) => used,
             Ok(None) => return Ok(Answer::Handle(Handling::Ignore, None)),
             Err(error) if error.class().is_transient() => return Err(error),
@@ -311,7 +353,8 @@ impl DefinitionRegistry {
             ));
         }
         Ok(match RowDecoder::new(&definition, map, &used) {
-            Ok(decoder) => {
+            Ok(mut decoder) => {
+                decoder.wants_updates = context.wants_updates();
                 let handling = Handling::Decode(relation, Box::new(decoder));
                 Answer::Handle(handling, Some(definition))
             }

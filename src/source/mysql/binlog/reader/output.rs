@@ -14,13 +14,12 @@ use crate::source::changes::{Change, SourcePosition};
 use crate::source::mysql::binlog::position::BinlogPosition;
 use crate::source::mysql::binlog::statement::{Statement, XaId};
 use crate::source::mysql::binlog::transaction::{BinlogTransaction, Outcome};
-use crate::source::table::StoredRow;
 
 /// An estimate of the memory that a change takes besides a row's values.
 pub(super) const CHANGE_BYTES: usize = 320;
 
-/// A row whose outcome is not known, with the number of its event in the transaction.
-pub(super) type HeldRow = (u64, RelationId, StoredRow);
+/// An insert or update whose outcome is not known, with the number of its event in the transaction.
+pub(super) type HeldRow = (u64, Change);
 
 #[derive(Default)]
 pub(super) struct ChangeQueue {
@@ -73,9 +72,9 @@ impl ChangeQueue {
     }
 
     pub(super) fn withholds_rows_of(&self, relation: RelationId) -> bool {
-        let is_row = |change: &Change| matches!(change, Change::Insert(id, _) if *id == relation);
+        let is_row = |change: &Change| matches!(change, Change::Insert(id, _) | Change::Update(id, _) if *id == relation);
         self.withheld.iter().any(|entry| {
-            entry.prepared.rows.iter().any(|(_, id, _)| *id == relation)
+            entry.prepared.rows.iter().any(|(_, change)| is_row(change))
                 || entry.following.iter().any(is_row)
         })
     }
@@ -90,7 +89,7 @@ impl ChangeQueue {
 
     pub(super) fn push(&mut self, change: Change) {
         let row_bytes = match &change {
-            Change::Insert(_, row) => row.size() + CHANGE_BYTES,
+            Change::Insert(_, row) | Change::Update(_, row) => row.size() + CHANGE_BYTES,
             _ => 0,
         };
         let Some(entry) = self.withheld.back_mut() else {
@@ -173,8 +172,6 @@ impl Prepared {
                 committed: self.transaction.committed,
             });
         }
-        for (_, relation, row) in self.rows {
-            changes.push(Change::Insert(relation, row));
-        }
+        changes.extend(self.rows.into_iter().map(|(_, change)| change));
     }
 }

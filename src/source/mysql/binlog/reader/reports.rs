@@ -147,10 +147,9 @@ impl Blockage {
                     why.trim_end_matches('.')
                 ),
                 Some(format!(
-                    "if a later migration has added the column, remove it from the connector's \
-                     options until the older events are delivered; if one has renamed it, make the \
-                     options use its current name, and for a transaction before that migration, also \
-                     set \"{}\" with these columns in this order, under their current names",
+                    "make the options suit the table's current columns; if these rows have a column \
+                     under a name that it has since lost, also set \"{}\" with these columns in this \
+                     order, under their current names",
                     template(table),
                 )),
             ),

@@ -11,6 +11,8 @@ use crate::source::mysql::values::text::{self, DateTime, Inconvertible, MALFORME
 use crate::source::table::RowBuilder;
 
 const UNKNOWN_LABEL: Inconvertible = "its label is not in the column's definition";
+const PARTIAL_UPDATE: Inconvertible = "its transaction has updated it, and the binlog has only the \
+    difference; clear binlog_row_value_options, skip the event, and send its row with `outboxd replay`";
 const DOUBTFUL_LABEL: Inconvertible = "its label has a question mark, which the catalog also shows \
     for characters such as emoji; set binlog_row_metadata=FULL";
 
@@ -81,6 +83,11 @@ impl ColumnDecoder {
     #[inline]
     pub(super) fn push(&self, row: &mut RowBuilder, bytes: &[u8]) {
         self.format.push(row, bytes, |text| self.write(text, bytes));
+    }
+
+    /// Adds a JSON value of which the binlog has only an update's differences.
+    pub(super) fn push_partial(&self, row: &mut RowBuilder) {
+        row.push_inconvertible(&self.format.name, &[], PARTIAL_UPDATE);
     }
 
     /// Writes a value, and returns `false` if it stands for NULL.

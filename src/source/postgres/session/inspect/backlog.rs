@@ -10,7 +10,8 @@ use tokio::time::sleep;
 use super::pending::{MAX_LAG_BYTES, SEARCH_TIME, SlotBacklog, pending_from_catalog};
 use super::{Pending, SlotFacts, StreamFacts};
 use crate::clock;
-use crate::model::{Lsn, OldestEvent, scale_interval};
+use crate::model::{Lsn, OldestEvent, RelationId, SlotName, scale_interval};
+use crate::source::postgres::age::age_sql;
 use crate::source::postgres::session::temporary_copy::TemporaryCopy;
 use crate::source::postgres::{Database, SourceError, SourceOptions};
 
@@ -92,7 +93,31 @@ impl Database {
         }
     }
 
-    async fn count_free_slots(&self) -> Result<Option<i64>, SourceError> {
+    /// Returns those of the tables in which a column has been added or changed since the slot's oldest
+    /// transaction. A system column's row dates from the table's creation.
+    pub(crate) async fn migrated_tables(
+        &self,
+        tables: &[RelationId],
+        slot: &SlotName,
+    ) -> Result<Vec<RelationId>, SourceError> {
+        let sql = format!(
+            "SELECT DISTINCT a.attrelid
+             FROM pg_catalog.pg_attribute a
+             JOIN pg_catalog.pg_attribute created ON created.attrelid = a.attrelid AND created.attnum = -1
+             JOIN pg_catalog.pg_replication_slots s ON s.slot_name = $2
+             WHERE a.attrelid = ANY ($1) AND a.attnum > 0 AND NOT a.attisdropped
+               AND NOT a.xmin = created.xmin AND s.catalog_xmin IS NOT NULL AND {} <= {}",
+            age_sql("a.xmin"),
+            age_sql("s.catalog_xmin")
+        );
+        let ids = Vec::from_iter(tables.iter().map(|id| id.0));
+
+        let operation = "searching for migrations of the outbox tables";
+        let rows = self.query(operation, &sql, &[&ids, &slot.as_str()]).await?;
+        Ok(rows.iter().map(|row| RelationId(row.get(0))).collect())
+    }
+
+    pub(crate) async fn count_free_slots(&self) -> Result<Option<i64>, SourceError> {
         let server = self.server_facts().await?;
         let limit = server.number("max_replication_slots");
         Ok(limit.map(|limit| limit - server.slots))
