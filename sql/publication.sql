@@ -7,8 +7,8 @@
 --
 -- Only inserts produce events. Updates are published so that outboxd's own mapping can apply them to
 -- their transaction's inserts, and to report the others (table.op.invalid.behavior); this requires the
--- primary key. Deletes and truncates are not published,
--- because cleaning up the outbox should not produce events.
+-- primary key. Deletes and truncates are not published, because cleaning up the outbox should not
+-- produce events.
 --
 -- The role owns the publication so that outboxd can store gaps in its comment. If the application's
 -- migrations create the publication, or without a superuser, use the SQL that `outboxd setup` prints instead.

@@ -77,7 +77,17 @@ pub async fn events_predate_the_key(source: Box<dyn Source>) {
         message.contains(&format!("with the former value of {KEY}")),
         "{message}"
     );
-    deployment.relay.on_call().release("2", "3").await;
+    let on_call = deployment.relay.on_call();
+    on_call.wait_for_blocker("2").await;
+    assert_eq!(
+        [on_call.state_of("2"), on_call.state_of("3")],
+        ["blocking", "blocked"]
+    );
+
+    let address = deployment.relay.process().wait_for_http_address().await;
+    let arguments = ["--id", "2", "--reason", "too old", "--http", &address];
+    let skip = deployment.relay.setup.run_command("skip", &arguments);
+    skip.assert_exit(0, &["The running instance continues"]);
     deployment.give_up(&[2]);
 
     deployment.set(KEY, "aggregateid");

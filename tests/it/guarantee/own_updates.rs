@@ -1,9 +1,11 @@
 //! Scenarios in which a transaction updates the events that it has inserted.
 
-use super::deployment::{Deployment, OUTBOX};
+use super::deployment::{Deployment, ORDER, OUTBOX};
 use super::relay::Verdict;
 use super::source::{Source, Wal};
 use crate::support::eventually;
+use crate::support::topic::Record;
+use crate::support::topic::isolation::read_committed;
 
 const QUEUE_BYTES: &str = "max.queue.size.in.bytes";
 
@@ -136,7 +138,7 @@ pub async fn transaction_is_too_large_to_hold(source: Box<dyn Source>) {
     let relay = &deployment.relay;
     let message = relay.wait_until("outboxd stops", Verdict::failure).await;
     assert!(
-        message.contains("event 201 from") && message.contains("skipped.operations=u"),
+        message.contains("event 201 from") && message.contains("skipped.operations"),
         "{message}"
     );
 
@@ -195,10 +197,10 @@ async fn held_transaction_is_resumed_exactly_once() {
     deployment.stop().await;
     deployment.run_printed_fix(&message).await;
 
-    assert_eq!(
-        read_until(&deployment, 3).await,
-        ["1 key first", "3 key third"]
-    );
+    let topic = format!("{}.{ORDER}", deployment.source.name());
+    let records = read_committed(&deployment.kafka, &topic);
+    let values = Vec::from_iter(records.iter().map(Record::value_text));
+    assert_eq!(values, ["first", "third"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

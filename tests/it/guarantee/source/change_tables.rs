@@ -116,6 +116,8 @@ impl Source for ChangeTables {
 
     async fn log_new_columns(&self) {
         self.mock.add_instance(0, "_2");
+        self.mock
+            .run(&format!("GRANT SELECT ON cdc.dbo_outbox_2_CT TO {USER}"));
     }
 
     async fn create_table(&self, table: &str) {
