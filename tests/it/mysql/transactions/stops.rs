@@ -60,9 +60,17 @@ async fn rows_that_the_binlog_lacks_stop_delivery_until_skipped() {
     }
     outbox.execute(&insert(5)).await;
     // The first skip passes both statements, and none of the other stops.
-    for count in [1, 3, 4] {
+    for count in [1, 3] {
         skip_stop(&outbox, &Vec::from_iter(1..=count));
     }
+
+    // A row from before its payload's column is a single event.
+    let log = run_until_stop(&outbox);
+    assert!(log.contains("event 100 from"), "{log}");
+    let arguments = ["--id", "100", "--reason", "test"];
+    let skip = outbox.setup.run_command("skip", &arguments);
+    skip.assert_exit(0, &[]);
+
     let _outboxd = outbox.start().await;
     assert_eq!(outbox.wait_for_id(5).await, [1, 2, 3, 4, 5]);
 }
