@@ -2,7 +2,7 @@
 
 use super::deployment::{Deployment, ORDER, OUTBOX};
 use super::relay::Verdict;
-use super::source::{Source, Wal};
+use super::source::{Binlog, PositionStore, Source, Wal};
 use crate::support::eventually;
 use crate::support::topic::Record;
 use crate::support::topic::isolation::read_committed;
@@ -264,4 +264,40 @@ async fn table_shows_the_payload_if_updates_are_not_published() {
         .run_command("replay", &["--id", "3", "--apply"]);
     replay.assert_exit(0, &[]);
     assert_eq!(read_until(&deployment, 3).await[2..], ["3 key third"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn binlog_update_can_be_minimal_undone_or_partial() {
+    let source = Binlog::shared(PositionStore::Topic).await;
+    let mut deployment = with_own_mapping(Box::new(source)).await;
+    let to_json = format!("ALTER TABLE {OUTBOX} MODIFY payload json");
+    commit(&deployment, &[to_json]).await;
+    deployment.start().await;
+
+    let source = &deployment.source;
+    let statements = [
+        insert(1, "NULL"),
+        update(1, "payload = '1'"),
+        "SAVEPOINT undone".to_owned(),
+        update(1, "payload = '2'"),
+        "ROLLBACK TO undone".to_owned(),
+    ];
+    source.execute("SET binlog_row_image = MINIMAL").await;
+    source.execute(&statements.join("; ")).await;
+    assert_eq!(read_until(&deployment, 1).await, ["1 key 1"]);
+
+    let statements = [
+        insert(2, "JSON_ARRAY(1, REPEAT('x', 200))"),
+        update(2, "payload = JSON_REPLACE(payload, '$[0]', 2)"),
+    ];
+    let partial = "SET binlog_row_value_options = 'PARTIAL_JSON'";
+    source.execute(partial).await;
+    source.execute(&statements.join("; ")).await;
+
+    let relay = &deployment.relay;
+    let message = relay.wait_until("outboxd stops", Verdict::failure).await;
+    assert!(
+        message.contains("event 2 from") && message.contains("only the difference"),
+        "{message}"
+    );
 }

@@ -233,6 +233,7 @@ impl Run {
             .extend(batch.changes.iter().map(|change| match change {
                 Change::Begin { position, .. } => format!("begin:{position}").replace("b.1:", ""),
                 Change::Insert(_, row) => row.get(0).unwrap().unwrap().to_owned(),
+                Change::Update(..) => panic!("no update is wanted"),
                 Change::Obstacle(obstacle) => {
                     format!("stop:{}", obstacle.place).replace("b.1:", "")
                 }

@@ -87,7 +87,7 @@ pub(super) async fn follow(server: &Server, after: &BinlogPosition, group: usize
                 continue;
             }
             Change::Obstacle(obstacle) => panic!("{obstacle:?}"),
-            Change::Table(..) => continue,
+            Change::Update(..) | Change::Table(..) => continue,
             Change::Suspicion(found) => {
                 suspicion = Some(*found);
                 continue;
