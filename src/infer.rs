@@ -22,7 +22,7 @@
 //! | Claimed rows | A status such as `PROCESSING`, or an unknown status with a lease. Without a lease time, the claim starts at a time such as `updated_at`. |
 //! | Several workers | A status, a flag and a time are one worker's mark if they are named alike, and do not each have a partial index. |
 //! | Time zone | `utc` in a name or default, the newest sampled time, the server's zone |
-//! | Order | A column that the server numbers, otherwise the creation time and a version |
+//! | Order | A column that the server numbers, otherwise the creation time and a version. On MySQL and SQL Server, the user is asked if a random key follows at most whole seconds. |
 //! | Topic | Existing topics that are named after a column's values. Otherwise a guess: a `topic`, `destination` or `queue` column as it is, `DATABASE.{aggregate_type}.events` or `DATABASE.events` |
 //! | Key | A partition key or aggregate id, otherwise the only `<entity>_id` column. Otherwise the user is asked or warned: a constant if the key is not sent, or else the event id |
 //! | Converters | None, unless a key or payload is neither text nor bytes. A payload in a large object is refused. |
@@ -134,7 +134,12 @@ impl CandidateTable<'_> {
     /// unless its values are needed to find it.
     pub(crate) fn columns_to_sample(&self) -> Vec<usize> {
         let payload = self.named_payload().map(|field| field.index);
-        let fields = self.fields.iter().filter(|field| field.is_sampled());
+        // A binary key's values show whether it starts with a time.
+        let identity = self.identity().unwrap_or_default();
+        let is_evidence = |field: &&SurveyedField<'_>| {
+            field.is_sampled() || field.kind == ColumnKind::Binary && identity.contains(&field.name)
+        };
+        let fields = self.fields.iter().filter(is_evidence);
         fields
             .map(|field| field.index)
             .filter(|index| Some(*index) != payload)

@@ -102,6 +102,9 @@ type Secret<'a> = (&'static str, Option<&'a SecretString>);
 
 const READ_QUESTION: &str = "If a worker has been sending these rows, may init read its newest records from Kafka? It then writes the options that reproduce them. It sends nothing and commits no offsets.";
 
+const BINLOG_QUESTION: &str = "The table does not record the order of its rows, so polling can reorder the events of a key. Read the binlog instead, which has the order of all new rows?";
+const BINLOG_OFFER: &str = "The table does not record the order of its rows, so polling can reorder the events of a key. The binlog has the order of all new rows: to read it instead, delete the file, and run init with --mode log.";
+
 fn lease_setting() -> Setting {
     Setting::new(MappingOptions::LEASE_TABLE, MappingOptions::SUGGESTED_LEASE_TABLE).explain(
         "The connection goes through a pooler in transaction mode, so instances coordinate through this table. `outboxd setup` creates it.",
@@ -274,7 +277,15 @@ impl InitArgs {
                 "table {name} cannot be delivered as it is. {finding}"
             )));
         }
-        let mode = self.select_mode(&table, name).map_err(usage_error)?;
+        let mut mode = self.select_mode(&table, name).map_err(usage_error)?;
+        let offers_binlog = mode == Mode::Poll
+            && url.dialect == SqlFlavour::MySql
+            && surveyor.log_obstacle().is_none()
+            && table.lacks_order();
+        let is_mode_open = self.mode.is_none() && !self.delete_delivered;
+        if offers_binlog && is_mode_open && write::confirm(BINLOG_QUESTION, true)? {
+            mode = Mode::Log;
+        }
         if let (Some(obstacle), Mode::Log) = (surveyor.log_obstacle(), mode) {
             return Err(usage_error(format_args!(
                 "table {name} has no column that can record delivery, and {obstacle}, or use --delete-delivered to poll the table and delete each row after delivery"
@@ -305,6 +316,9 @@ impl InitArgs {
             ),
         }
         notes.extend(table.order_warning().filter(|_| mode == Mode::Poll));
+        if offers_binlog && mode == Mode::Poll {
+            notes.push(BINLOG_OFFER.to_owned());
+        }
         notes.extend(sample_note);
         draft.add_messages(&destination, &messages);
         let completion = self.complete_messages(url, &table, topics, &mut draft);

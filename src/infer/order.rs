@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::dialect::SqlFlavour;
-use super::field::SurveyedField;
+use super::field::{SurveyedField, units_per_second};
 use super::message::MessageColumns;
 use super::role::InferredRole;
 use super::setting::Setting;
+use super::syntax::QuerySyntax;
 use super::table::CandidateTable;
-use crate::model::quantity;
+use crate::model::{ColumnType, MappingOptions, quantity};
+use crate::source::table::are_time_ordered;
 use crate::source::table::survey::ColumnKind;
 
 const SEQUENCE_NAMES: &str =
@@ -36,7 +38,7 @@ impl CandidateTable<'_> {
                 "Which columns identify a row? The table has no primary key or unique index on NOT NULL columns; create one.",
             ),
         };
-        let order = match self.order() {
+        let order = self.ask_for_order().unwrap_or_else(|| match self.order() {
             Some((fields, reason)) => {
                 let names: Vec<_> = fields.iter().map(|field| field.name.as_str()).collect();
                 Setting::new("outboxd.poll.order.by", names.join(","))
@@ -44,7 +46,7 @@ impl CandidateTable<'_> {
                     .explain_all(self.order_warning())
             }
             None => Setting::note("No column records the order in which rows were written."),
-        };
+        });
         let created = self
             .created()
             .filter(|field| field.is_timestamp())
@@ -55,6 +57,63 @@ impl CandidateTable<'_> {
         [identity, order].into_iter().chain(created).collect()
     }
 
+    /// Returns whether polling can reorder the events of a key, however the table is sorted.
+    pub(crate) fn lacks_order(&self) -> bool {
+        self.ask_for_order()
+            .is_some_and(|setting| setting.value.is_none())
+    }
+
+    /// Returns the line for a table that has a random key and at most whole seconds. It names no
+    /// order, because `run` takes one in the file for the user's choice.
+    fn ask_for_order(&self) -> Option<Setting> {
+        let id = self.find_random_id()?;
+        let sorted_by = self.order().map_or(Vec::new(), |(fields, _)| fields);
+        if !sorted_by.iter().all(|field| has_at_most_seconds(field)) {
+            return None;
+        }
+
+        let key = self.key_field()?;
+        if key.is_unique() {
+            return Some(Setting::note(
+                "No two rows have the same key, so their order does not matter.",
+            ));
+        }
+
+        let time = self.created().map(|field| field.name.as_str());
+        let evidence = match time {
+            Some(time) => format!("{time} has no fractions of a second"),
+            None => "it has no creation time".to_owned(),
+        };
+        let columns = Vec::from_iter(time.into_iter().chain([id.name.as_str()]));
+        let question = Setting::question(MappingOptions::ORDER_BY, vec![columns.join(",")]);
+        Some(question.explain(format!(
+            "In which order are rows sent? The table records none: {evidence}, and {} is not known to increase over time. Name columns that increase with each event of a key, or take the possible value to accept that events with the same {} can change places.",
+            id.name, key.name
+        )))
+    }
+
+    /// Returns the text or binary column of the table's key, if it may break ties at random.
+    /// PostgreSQL has better means to break them.
+    fn find_random_id(&self) -> Option<&SurveyedField<'_>> {
+        let QuerySyntax::Sql(flavour @ (SqlFlavour::MySql | SqlFlavour::SqlServer)) = self.dialect
+        else {
+            return None;
+        };
+
+        let identity = self.identity()?;
+        let key = self.key_field()?;
+        let id = self.fields.iter().find(|field| {
+            let is_sorted = field.kind == ColumnKind::Integer || field.is_time();
+            let is_shared = field.index == key.index && !key.is_unique();
+            identity.contains(&field.name) && !is_sorted && !is_shared
+        })?;
+
+        // SQL Server sorts a uniqueidentifier by its last bytes.
+        let is_sorted_from_start = flavour == SqlFlavour::MySql || id.kind != ColumnKind::Uuid;
+        let is_time_ordered = is_sorted_from_start && are_time_ordered(id.values());
+        (!is_time_ordered).then_some(id)
+    }
+
     /// Returns a warning if sampled rows of one key have the same place in the order.
     pub(crate) fn order_warning(&self) -> Option<String> {
         if self.dialect == SqlFlavour::Postgres.into() {
@@ -62,7 +121,7 @@ impl CandidateTable<'_> {
             return None;
         }
 
-        let (fields, _) = self.order()?;
+        let (fields, _) = self.order().filter(|_| !self.lacks_order())?;
         let (key, ties) = (self.key_field()?, self.count_ties(&fields));
         let names = Vec::from_iter(fields.iter().map(|field| field.name.as_str()));
         (ties > 0).then(|| {
@@ -146,4 +205,15 @@ impl CandidateTable<'_> {
             "no column is closer to the order of writing",
         ))
     }
+}
+
+/// Returns whether a column has times without fractions of a second.
+fn has_at_most_seconds(field: &SurveyedField<'_>) -> bool {
+    if field.kind == ColumnKind::Integer {
+        let mut numbers = field.values().filter_map(|value| value.parse().ok());
+        return field.is_time() && numbers.any(|number| units_per_second(number) == Some(1));
+    }
+
+    let has_no_digits = matches!(field.column_type, ColumnType::BuiltIn { modifier: 0, .. });
+    field.kind == ColumnKind::Date || field.is_timestamp() && has_no_digits
 }

@@ -12,7 +12,7 @@
 //! - `abandoned` finds the position that a switch to polling has left behind.
 //! - `writer` stores both in the right order, and `recorder` decides when.
 //! - `snapshot` sends the rows that predate the position, in the order that `row_order` chooses, unless
-//!   `narrowing` refuses that.
+//!   `narrowing` refuses that, or `ties` finds that the table records none.
 //! - `obstacle` reports the unreadable places in the log, at which delivery stops.
 //! - `planner` registers the source's tables with the translator.
 //! - `preflight` runs the source's checks, for `check`, `run` and the other commands.
@@ -48,6 +48,7 @@ mod status;
 mod store;
 #[cfg(test)]
 mod tests;
+mod ties;
 mod traces;
 mod undelivered;
 mod watch;

@@ -23,6 +23,7 @@
 //!
 //! - `outboxes` discovers the tables for `run`, `check` and `peek`.
 //! - `tables` follows migrations, and `event_columns` stops a table whose events they would change.
+//! - `first_order` makes a first start wait if a table does not record the order of its pending rows.
 //! - `table_guard` excludes the tables of other connectors.
 //! - `upkeep` schedules the checks for migrations and for other instances.
 //!
@@ -41,6 +42,7 @@ mod count_log;
 mod discard;
 mod doubts;
 mod event_columns;
+mod first_order;
 mod follow;
 mod held_topics;
 mod lifecycle;

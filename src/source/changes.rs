@@ -25,7 +25,7 @@ pub(crate) use obstacle::{Continuity, LogGap, Obstacle, Suspicion};
 pub(crate) use position::{
     ConnectorRows, IDLE_STORE_INTERVAL, LogOrder, PositionStore, SideRecord, SourcePosition,
 };
-pub(crate) use snapshot::{EarlierRows, SnapshotRows};
+pub(crate) use snapshot::{EarlierRows, KeyPart, SnapshotRows, TieSearch};
 pub(crate) use stored_tables::{Deletions, OrderColumns, StoredTables};
 
 use super::table::{StoredRow, Table};

@@ -21,6 +21,7 @@ mod held_rows;
 mod inspection;
 mod rehearsal;
 pub(in crate::source) mod stranded;
+pub(in crate::source) mod ties;
 pub(in crate::source) mod time_text;
 mod transitions;
 pub(in crate::source) mod validation;

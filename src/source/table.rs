@@ -1,6 +1,7 @@
 //! Outbox tables and their rows, independent of the database.
 
 mod catalog;
+mod coarse_order;
 mod creation_time;
 mod fetch_size;
 mod ordered_batch;
@@ -13,6 +14,7 @@ pub use catalog::{
     CapturedTable, Generated, HiddenRows, OutboxColumn, OutboxFacts, Partition, RowSecurity,
     Storage,
 };
+pub(crate) use coarse_order::{CoarseOrder, are_time_ordered};
 pub(in crate::source) use creation_time::CREATED_NAMES;
 pub use fetch_size::FetchSize;
 pub(in crate::source) use ordered_batch::OrderedBatch;

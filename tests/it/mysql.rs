@@ -15,6 +15,7 @@ mod init;
 mod kills;
 mod maintenance;
 mod migrations;
+mod order;
 pub(crate) mod polling;
 mod resume;
 mod skip;

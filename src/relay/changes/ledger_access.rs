@@ -3,8 +3,8 @@
 use super::ChangeConfig;
 use super::planner::ChangePlanner;
 use crate::relay::error::Failure;
-use crate::relay::gaps::changes::{LedgerStore, Loaded};
-use crate::relay::gaps::ledger::{Dismissal, GapLedger};
+use crate::relay::gaps::changes::{LedgerStore, ListedOutboxes, Loaded};
+use crate::relay::gaps::ledger::{Dismissal, Gap, GapLedger};
 use crate::source::changes::{ChangeSession, SideRecord};
 
 /// A command's access to the ledger. It needs neither the claim nor the log.
@@ -41,6 +41,17 @@ impl<'c> LedgerAccess<'c> {
     pub(in crate::relay) async fn read(&mut self) -> Result<GapLedger, Failure> {
         let loaded = Box::pin(self.load()).await?;
         Ok(loaded.into_open_gaps())
+    }
+
+    /// Returns the gaps whose rows a start with these outboxes would send.
+    pub(super) async fn forecast_backfills(
+        &mut self,
+        listing: &ListedOutboxes<'_>,
+    ) -> Result<Vec<Gap>, Failure> {
+        let loaded = Box::pin(self.load()).await?;
+        let mut gaps = loaded.into_gaps_after_start(listing).open;
+        gaps.retain(Gap::awaits_backfill);
+        Ok(gaps)
     }
 
     /// Closes a gap, which is proven unless it is dismissed. Returns whether it was open.

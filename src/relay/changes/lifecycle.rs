@@ -6,6 +6,7 @@ mod rows;
 mod start;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::change_loop::{AttemptState, ChangeLoop};
 use super::preflight::ChangePreflight;
@@ -39,6 +40,8 @@ pub(in crate::relay) struct ChangeRelay<'c> {
     /// has passed that place.
     obstacle: Option<Problem>,
     has_started: bool,
+    /// The time to wait before the next snapshot, if the last one lacked an order.
+    snapshot_pause: Duration,
     /// The request of `outboxd skip`, after which the connector is done.
     pub(super) skip: Option<ChangeSkip>,
     watch: CaptureMonitor,
@@ -57,6 +60,7 @@ impl<'c> ChangeRelay<'c> {
             progress: None,
             obstacle: None,
             has_started: false,
+            snapshot_pause: Duration::ZERO,
             skip: None,
         }
     }

@@ -1,17 +1,21 @@
 //! Preflight checks for a connector that reads a change log.
 
+use super::ledger_access::LedgerAccess;
 use super::migrated::check_waiting_events;
 use super::narrowing::check_narrowing;
 use super::planner::ChangePlanner;
+use super::snapshot::SnapshotTables;
 use super::store::Positions;
 use super::{obstacle, predecessor};
 use crate::config::Settings;
-use crate::model::advice;
 use crate::model::finding::{Finding, Severity};
+use crate::model::{RelationId, TableName, advice};
 use crate::relay::changes::ChangeConfig;
 use crate::relay::error::{Failure, PreflightError};
+use crate::relay::gaps::changes::ListedOutboxes;
+use crate::relay::gaps::ledger::selection_hash;
 use crate::source::advisory::advise;
-use crate::source::changes::{ChangeSession, ChangeSource, LogGap, SourcePosition};
+use crate::source::changes::{ChangeSession, ChangeSource, EarlierRows, LogGap, SourcePosition};
 use crate::source::table::Table;
 
 /// The result of the checks that precede every use of a session.
@@ -171,6 +175,59 @@ impl<'c> ChangePreflight<'c> {
         });
     }
 
+    pub(super) fn outbox_names(&self) -> Vec<(RelationId, TableName)> {
+        let tables = self.tables.iter();
+        Vec::from_iter(tables.map(|table| (table.relation.id, table.name().clone())))
+    }
+
+    /// Describes these outboxes for the ledger, which compares them with those that `start` covers.
+    pub(super) fn list<'l>(
+        &'l self,
+        outboxes: &'l [(RelationId, TableName)],
+        source: &dyn ChangeSource,
+        start: &SourcePosition,
+    ) -> ListedOutboxes<'l> {
+        let settings = self.planner.settings;
+        ListedOutboxes {
+            outboxes,
+            selection: selection_hash(settings, source.origin().tables),
+            earlier_rows: source.earlier_rows(),
+            narrowing: &settings.snapshot_narrowing,
+            // An outbox that is left out before its snapshot is complete has unsent rows of any age.
+            time: start.time().filter(|_| start.after_snapshot().is_none()),
+        }
+    }
+
+    /// Returns what the next start would find about the order of a snapshot, or of new outboxes.
+    async fn forecast_ties(&self, config: &dyn ChangeConfig) -> Result<Vec<Finding>, Failure> {
+        let source = config.change_source();
+        let is_readable = ensure_readable(&self.findings).is_ok();
+        let Some(start) = self.start.as_ref().filter(|_| is_readable) else {
+            return Ok(Vec::new());
+        };
+
+        // `None` stands for the snapshot of all outboxes.
+        let mut parts = Vec::new();
+        if self.is_snapshot_due() {
+            parts.push(None);
+        } else if self.stored.is_some() && source.earlier_rows() == EarlierRows::Sent {
+            let outboxes = self.outbox_names();
+            let listing = self.list(&outboxes, &*source, start);
+            let mut ledger = LedgerAccess::open(config).await?;
+            let backfills = ledger.forecast_backfills(&listing).await?;
+            parts.extend(backfills.into_iter().map(Some));
+        }
+
+        let mut planner = ChangePlanner::new(config.settings(), &*source, "")?;
+        let mut findings = Vec::new();
+        for backfill in parts {
+            let tables = SnapshotTables::open(&*source, None, backfill.as_ref(), &mut planner);
+            let tables = tables.await?;
+            findings.extend(tables.check_ties(&planner).await?);
+        }
+        Ok(findings)
+    }
+
     /// Returns the position after which the log is read, once any snapshot is complete.
     pub(super) fn log_start(&self) -> Option<SourcePosition> {
         let start = self.start.as_ref()?;
@@ -218,8 +275,10 @@ pub(crate) async fn check_changes(config: &dyn ChangeConfig) -> ChangeCheck {
         };
         preflight.check_start(&*source).await?;
         has_rows_due = preflight.is_snapshot_due() && !preflight.tables.is_empty();
+        let ties = Box::pin(preflight.forecast_ties(config)).await;
         let is_readable = ensure_readable(&preflight.findings).is_ok();
         results.append(&mut preflight.findings);
+        results.extend(ties.unwrap_or_else(|error| vec![diagnose(&error, &*source)]));
         results.extend(session.warnings());
         results.extend(store_findings);
         results.extend(advise(

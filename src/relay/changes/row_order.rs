@@ -2,7 +2,6 @@
 //! backfill or `replay`.
 
 use super::planner::ChangePlanner;
-use crate::model::list_names;
 use crate::relay::error::Failure;
 use crate::source::changes::{ChangeSource, OrderColumns, SnapshotRows};
 use crate::source::table::{RowSelection, Table};
@@ -26,12 +25,15 @@ pub(in crate::relay) struct RowOrder {
     pub(in crate::relay) order_by: Vec<String>,
     /// Whether they tell in which order the rows were written.
     pub(in crate::relay) is_recorded: bool,
+    /// Whether the user has chosen them, or the server numbers the rows in them.
+    pub(super) is_settled: bool,
     /// The column with a row's creation time, if any.
     pub(in crate::relay) time_column: Option<String>,
 }
 
 impl RowOrder {
-    /// Returns the configured order, or else the detected one, or else that of the creation time.
+    /// Returns the configured order, or else the numbers that the server has generated, or else the
+    /// creation time and then any numbers of the application, or else a date.
     pub(in crate::relay) fn choose(table: &Table, sources: OrderSources<'_>) -> Self {
         let detected = sources.detected.as_ref();
         let time_column = sources
@@ -40,40 +42,44 @@ impl RowOrder {
             .or_else(|| detected?.created_column.clone())
             .or_else(|| table.sole_timestamp_column());
 
-        let mut order_by = match (sources.configured, detected) {
-            ([], Some(detected)) => {
-                return Self {
-                    order_by: vec![detected.order_column.clone()],
-                    is_recorded: true,
-                    time_column,
-                };
-            }
-            ([], None) => Vec::from_iter(time_column.clone()),
-            (configured, _) => configured.to_vec(),
-        };
+        let mut order_by = sources.configured.to_vec();
+        let is_generated = detected.is_some_and(|columns| columns.is_generated);
+        let is_settled = !order_by.is_empty() || is_generated;
+        if order_by.is_empty() {
+            order_by.extend(time_column.clone().filter(|_| !is_generated));
+            order_by.extend(detected.map(|columns| columns.order_column.clone()));
+            order_by.dedup();
+        }
+        if order_by.is_empty() {
+            let time = table.creation_time_column(None);
+            order_by.extend(time.or_else(|| table.sole_date_column()));
+        }
         let is_recorded = !order_by.is_empty();
 
         // Without a key, a reader identifies the rows by the last sort column.
-        if !table.relation.columns.iter().any(|column| column.is_key) {
+        let has_primary_key = table.relation.columns.iter().any(|column| column.is_key);
+        let has_unique_index = sources.configured.is_empty() && detected.is_some();
+        if !has_primary_key && !has_unique_index {
             order_by.push(sources.id_column.to_owned());
         }
 
         Self {
             order_by,
             is_recorded,
+            is_settled,
             time_column,
         }
     }
 }
 
-/// Sets the order of a snapshot's registered outboxes. Returns those that record none.
+/// Sets the order of a snapshot's registered outboxes. Returns those whose order is not settled.
 pub(super) async fn sort(
     outboxes: &mut [(Table, RowSelection)],
     rows: &dyn SnapshotRows,
     source: &dyn ChangeSource,
     planner: &ChangePlanner<'_>,
 ) -> Result<Vec<(Table, RowSelection)>, Failure> {
-    let mut unordered = Vec::new();
+    let mut unsettled = Vec::new();
     for (table, selection) in outboxes {
         let plan = planner.translator.plan(table.relation.id);
         let id_column = plan.and_then(|plan| table.relation.columns.get(plan.id_column()));
@@ -86,32 +92,9 @@ pub(super) async fn sort(
 
         let order = RowOrder::choose(table, sources);
         selection.order_by = order.order_by;
-        if !order.is_recorded {
-            unordered.push((table.clone(), selection.clone()));
+        if !order.is_settled {
+            unsettled.push((table.clone(), selection.clone()));
         }
     }
-    Ok(unordered)
-}
-
-/// Logs one warning for all the tables whose snapshot can reorder a key's events.
-pub(super) async fn warn_of_unordered(
-    unordered: &[(Table, RowSelection)],
-    rows: &dyn SnapshotRows,
-) -> Result<(), Failure> {
-    let mut tables = Vec::new();
-    for (table, selection) in unordered {
-        if rows.has_several_rows(table, selection).await? {
-            tables.push(table.name());
-        }
-    }
-
-    if !tables.is_empty() {
-        tracing::warn!(
-            "The order in which the rows of {} were written is not recorded, so the snapshot may send \
-             events with the same key in another order. If a column increases with each event of a key, \
-             name it in outboxd.snapshot.order.by.",
-            list_names(tables)
-        );
-    }
-    Ok(())
+    Ok(unsettled)
 }

@@ -4,8 +4,16 @@
 //! position at which it is due stays stored until every row is acknowledged. An interrupted snapshot
 //! therefore starts again. Of the rows that were deleted meanwhile, the log supplies only the newer ones.
 
+use std::time::Duration;
+
+use tokio::time::sleep;
+
 use super::planner::{ChangePlanner, to_failure};
+use super::preflight::ensure_readable;
 use super::row_order;
+use super::ties::check_ties;
+use crate::clock;
+use crate::model::finding::{Finding, Severity};
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::Failure;
 use crate::relay::event::scan::{RowScan, ScanActivity, SnapshotSender};
@@ -15,10 +23,16 @@ use crate::source::advisory::Advisory;
 use crate::source::changes::{ChangeContext, ChangeSource, SnapshotRows, SourcePosition};
 use crate::source::table::{RowSelection, Table};
 
+/// How many times as long as a search for ties the pause before its repetition is. The search can take
+/// a pass over a large table, and is repeated until a person acts.
+const SEARCH_PAUSE_FACTOR: u32 = 10;
+
 /// The outboxes of a snapshot, and their reader.
 pub(super) struct SnapshotTables {
     rows: Box<dyn SnapshotRows>,
     outboxes: Vec<(Table, RowSelection)>,
+    /// The outboxes whose order may be left to chance.
+    unsettled: Vec<(Table, RowSelection)>,
 }
 
 impl SnapshotTables {
@@ -43,12 +57,47 @@ impl SnapshotTables {
             }
         }
 
-        let unordered = row_order::sort(&mut outboxes, &*rows, source, planner).await?;
-        // A preview has no position, and sends nothing.
-        if position.is_some() {
-            row_order::warn_of_unordered(&unordered, &*rows).await?;
+        let unsettled = row_order::sort(&mut outboxes, &*rows, source, planner).await?;
+        Ok(Self {
+            rows,
+            outboxes,
+            unsettled,
+        })
+    }
+
+    /// Returns the findings about the tables that do not record the order of a key's rows.
+    pub(super) async fn check_ties(
+        &self,
+        planner: &ChangePlanner<'_>,
+    ) -> Result<Vec<Finding>, Failure> {
+        let mut findings = Vec::new();
+        for (table, selection) in &self.unsettled {
+            findings.extend(check_ties(&*self.rows, table, selection, planner).await?);
         }
-        Ok(Self { rows, outboxes })
+        Ok(findings)
+    }
+
+    /// Fails if the user must choose an order, and then sets the pause before the next attempt.
+    async fn ensure_ordered(
+        &self,
+        planner: &ChangePlanner<'_>,
+        pause: &mut Duration,
+    ) -> Result<(), Failure> {
+        let started_at = clock::now();
+        let findings = self.check_ties(planner).await?;
+        if let Err(error) = ensure_readable(&findings) {
+            *pause = clock::elapsed(started_at) * SEARCH_PAUSE_FACTOR;
+            return Err(error);
+        }
+
+        for finding in findings {
+            if finding.severity == Severity::Unknown {
+                tracing::info!("{finding}.");
+            } else {
+                tracing::warn!("{finding}.");
+            }
+        }
+        Ok(())
     }
 
     /// Spares the server the sorting. A table without a key needs its sort columns to identify the rows.
@@ -87,7 +136,8 @@ impl SnapshotTables {
     }
 }
 
-/// Sends the rows of all outboxes or of a backfill, and waits until all are acknowledged.
+/// Sends the rows of all outboxes or of a backfill, and waits until all are acknowledged. It starts
+/// after `pause`, which it sets for the next attempt.
 ///
 /// # Errors
 /// Returns [`Failure::Overdue`] as soon as a stop is requested.
@@ -97,6 +147,7 @@ pub(super) async fn send(
     backfill: Option<&Gap>,
     planner: &mut ChangePlanner<'_>,
     delivery: &mut Delivery,
+    pause: &mut Duration,
     context: RunContext<'_>,
 ) -> Result<(), Failure> {
     let RunContext {
@@ -106,8 +157,13 @@ pub(super) async fn send(
     } = context;
 
     let open = Box::pin(async {
+        if !pause.is_zero() {
+            sleep(std::mem::take(pause)).await;
+        }
+
         let mut snapshot = SnapshotTables::open(source, Some(position), backfill, planner).await?;
         snapshot.wait_for_commits().await?;
+        snapshot.ensure_ordered(planner, pause).await?;
         let total = snapshot.count().await?;
         Ok::<_, Failure>((snapshot, total))
     });

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::backlog::{BacklogReport, SEARCH_TIME};
+use super::first_order::check_first_order;
 use super::outboxes::PollPlanner;
 use super::retention;
 use super::table_guard::TableGuard;
@@ -66,7 +67,8 @@ async fn check_session(
 ) -> Result<(Vec<Finding>, Vec<String>), Failure> {
     let mut findings = session.check_server().await?;
     let mut planner = PollPlanner::new(config, "")?;
-    let inspection = session.inspect(config.polling, &mut planner).await?;
+    let mut inspection = session.inspect(config.polling, &mut planner).await?;
+    check_first_order(session, config, &mut inspection).await?;
     findings.extend(inspection.findings);
     let has_errors = findings.iter().any(|it| it.severity == Severity::Error);
     if !has_errors {

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::event_columns::FirstColumns;
+use super::first_order::check_first_order;
 use super::outboxes::PollPlanner;
 use super::table::PolledTable;
 use super::table_guard::TableGuard;
@@ -90,6 +91,9 @@ impl PolledTables {
         let mut inspection = session.inspect(config.polling, &mut planner).await?;
         let changes = self.first_columns.remove_changed(&mut inspection.tables);
         inspection.findings.extend(changes);
+        if !context.has_started {
+            check_first_order(session, config, &mut inspection).await?;
+        }
 
         let is_registered =
             |id| context.is_same_session && self.list.iter().any(|it| it.id() == id);

@@ -10,6 +10,8 @@ use crate::source::table::{OutboxFacts, RowCondition, Table, TableReader};
 pub(crate) struct OrderColumns {
     /// The column that sorts the rows in that order.
     pub(crate) order_column: String,
+    /// Whether the server numbers the rows in it. An application may take its numbers from a pool.
+    pub(crate) is_generated: bool,
     /// The column with a row's creation time, if any.
     pub(crate) created_column: Option<String>,
 }

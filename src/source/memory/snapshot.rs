@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 
 use crate::model::ErrorClass;
 use crate::source::DatabaseError;
-use crate::source::changes::{Result, SnapshotRows};
+use crate::source::changes::{Result, SnapshotRows, TieSearch};
 use crate::source::table::{FetchSize, RowSelection, RowVisitor, StoredRow, Table, TableReader};
 
 /// The rows of the outboxes, and those of the open scan that are still to be returned.
@@ -64,7 +64,13 @@ impl TableReader for MemorySnapshot {
     }
 }
 
+#[async_trait]
 impl SnapshotRows for MemorySnapshot {
+    /// The rows are kept in the order in which they were written.
+    async fn has_ties(&self, _: &TieSearch<'_>) -> Result<bool> {
+        Ok(false)
+    }
+
     fn tables(&self) -> Vec<(Table, RowSelection)> {
         let tables = self.tables.iter();
         tables

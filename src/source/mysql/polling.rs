@@ -29,7 +29,7 @@ use crate::source::poll::{
     Peer, Polling, Purge, PurgedPage, ReadRequest, Rehearsal, Rejection, RowHandle, RowId, Share,
     Sharing, StrandedPage, StrandedRows, TableMapping,
 };
-use crate::source::sql::{SqlDatabase, backlog, dead_rows, newest_rows, rehearse};
+use crate::source::sql::{SqlDatabase, backlog, dead_rows, newest_rows, rehearse, ties};
 use crate::source::table::{RowCondition, TableReader};
 use crate::source::{DatabaseError, SourceOrigin};
 
@@ -286,6 +286,10 @@ impl PollSession for Session {
         Ok(server::check(&self.database.connection).await?)
     }
 
+    async fn check_first_order(&self, table: &TableMapping) -> Result<Option<Finding>> {
+        Ok(ties::check_first_order(&self.database, table).await?)
+    }
+
     async fn check_table(&self, table: &TableMapping) -> Result<Vec<Finding>> {
         Ok(Vec::from_iter(check_next_rows(self, table).await))
     }
@@ -318,6 +322,7 @@ impl PollSession for Session {
     }
 
     async fn into_reader(self: Box<Self>) -> Result<Box<dyn TableReader>> {
-        Ok(Box::new(RowReader::new(self.database.connection)))
+        let reader = RowReader::new(self.database.connection, self.options);
+        Ok(Box::new(reader))
     }
 }

@@ -91,7 +91,7 @@ impl Database {
 }
 
 /// Returns the values of a result row from the column `first` on.
-fn texts(row: &super::connection::TextRow, first: usize) -> TextRow {
+pub(super) fn texts(row: &super::connection::TextRow, first: usize) -> TextRow {
     let values = (first..row.0.len()).map(|index| row.bytes(index));
     let texts = values.map(|value| Some(String::from_utf8_lossy(value?).into_owned()));
     texts.collect()

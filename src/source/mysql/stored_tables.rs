@@ -64,6 +64,7 @@ pub(super) async fn row_order(
     let created_column = mapping.as_ref().and_then(TableMapping::created_column);
     Ok(order_column.map(|order_column| OrderColumns {
         order_column: order_column.to_owned(),
+        is_generated: number.is_some(),
         created_column: created_column.map(str::to_owned),
     }))
 }
@@ -106,6 +107,6 @@ impl StoredTables for SourceTables {
     }
 
     async fn into_reader(self: Box<Self>) -> Result<Box<dyn TableReader>> {
-        Ok(Box::new(RowReader::new(self.connection)))
+        Ok(Box::new(RowReader::new(self.connection, self.options)))
     }
 }

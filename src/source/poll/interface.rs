@@ -353,6 +353,13 @@ pub(crate) trait PollSession: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// Returns a finding that makes the start wait, if the table has no delivered row yet, and only
+    /// a random ID would sort some pending rows of one key. The default is for a database that knows
+    /// more about the order of writing than the columns tell.
+    async fn check_first_order(&self, _table: &TableMapping) -> Result<Option<Finding>> {
+        Ok(None)
+    }
+
     /// Returns additional findings about a table that only `check` needs.
     async fn check_table(&self, _table: &TableMapping) -> Result<Vec<Finding>> {
         Ok(Vec::new())

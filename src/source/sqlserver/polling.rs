@@ -24,7 +24,7 @@ use crate::source::poll::{
 use crate::source::sql::backlog::count_rejected;
 use crate::source::sql::{
     ColumnDefault, FixSyntax, Inspector, Mapping, PollSettings, SqlDatabase, TableReport, Wakeup,
-    dead_rows, inspect, newest_rows, rehearse,
+    dead_rows, inspect, newest_rows, rehearse, ties,
 };
 use crate::source::table::{OutboxFacts, RowCondition, Table, TableReader};
 use crate::source::{DatabaseError, SourceOrigin};
@@ -361,6 +361,10 @@ impl PollSession for Session {
         let state = self.database.state().await;
         let report = state.map(|state| [findings::report_server(&state, &self.database)]);
         Ok(advise("the server's version", report)?)
+    }
+
+    async fn check_first_order(&self, table: &TableMapping) -> Result<Option<Finding>> {
+        Ok(ties::check_first_order(&self.database, table).await?)
     }
 
     async fn check_table(&self, table: &TableMapping) -> Result<Vec<Finding>> {

@@ -11,6 +11,15 @@ impl OutboxFacts {
 }
 
 impl Table {
+    /// Returns the table's date column if exactly one can be the day of a row's creation.
+    pub(crate) fn sole_date_column(&self) -> Option<String> {
+        let columns = self.relation.columns.iter();
+        let mut dates = columns
+            .filter(|column| column.type_oid == TypeOid::DATE && !is_other_time(&column.name));
+        let date = dates.next()?;
+        dates.next().is_none().then(|| date.name.clone())
+    }
+
     /// See [`OutboxFacts::sole_timestamp_column`].
     pub(crate) fn sole_timestamp_column(&self) -> Option<String> {
         find_sole_timestamp(self.relation.columns.iter())

@@ -213,6 +213,32 @@ async fn table_without_mark_is_read_from_the_binlog_except_on_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn table_without_an_order_gets_a_question_and_the_offer_of_the_binlog() {
+    let database = Database::create(&Server::shared()).await;
+    let table = "CREATE TABLE outbox (id binary(16) PRIMARY KEY, aggregate_id varchar(36) NOT NULL, payload text,
+            created_at timestamp NOT NULL DEFAULT CURRENT_TIMESTAMP, processed_at timestamp NULL);
+        INSERT INTO outbox (id, aggregate_id) VALUES (X'3f2c8a105e104c3a9f003c1d2e4f5a6b', 'a')";
+    database.execute(table).await;
+    let grants = ["SELECT, UPDATE ON outbox"];
+
+    let (output, _) = init(&database, &grants, &[]).await;
+    output.assert_exit(3, &["run init with --mode log"]);
+    assert!(
+        output.stderr.contains("possible value: created_at,id"),
+        "{output}"
+    );
+
+    let choice = ["--set", "outboxd.poll.order.by=created_at,id"];
+    let (output, _) = init(&database, &grants, &choice).await;
+    output.assert_exit(0, &["First message:"]);
+
+    let version_7 = "UPDATE outbox SET id = X'019b7a3c5e107c3a9f003c1d2e4f5a6b'";
+    database.execute(version_7).await;
+    let (output, _) = init(&database, &grants, &[]).await;
+    output.assert_exit(0, &["First message:"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn binary_uuids_are_sent_as_the_workers_text() {
     let database = Database::create(&Server::shared()).await;
     let table = "CREATE TABLE outbox (id binary(16) PRIMARY KEY, aggregate_id binary(16), payload text, sent bool NOT NULL);
@@ -234,7 +260,7 @@ async fn binary_uuids_are_sent_as_the_workers_text() {
     let (output, setup) = init(
         &database,
         &["SELECT, UPDATE ON outbox"],
-        &["--read-records"],
+        &["--read-records", "--set", "outboxd.poll.order.by=id"],
     )
     .await;
     output.assert_exit(0, &["evidence  aggregate_id|uuid-swapped"]);

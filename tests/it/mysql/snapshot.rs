@@ -125,7 +125,7 @@ async fn configured_order_and_filter_hold_while_the_sort_keys_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replay_misses_no_row_whose_sort_key_moves_behind_its_pages() {
+async fn replay_keeps_its_order_while_a_sort_key_changes() {
     let (kafka, proxy) = DedicatedKafka::borrow_behind_proxy().await;
     let services = Services::without_postgres().with_kafka(&kafka);
     let ddl = create_with_random_key("outbox", ", version int");
@@ -148,43 +148,55 @@ async fn replay_misses_no_row_whose_sort_key_moves_behind_its_pages() {
     proxy.set_fault(Fault::None);
 
     assert_eq!(replay.wait_for_exit().await, 0, "{}", replay.log());
-    let mut ids = outbox.delivered_ids();
-    ids.sort_unstable();
-    assert_eq!(ids, Vec::from_iter(1..=1200));
+    assert_eq!(outbox.delivered_ids(), Vec::from_iter(1..=1200));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn table_that_is_too_large_to_sort_loses_no_row_whose_indexed_time_changes() {
-    /// More than the small limits allow to be sorted.
+async fn table_of_any_size_is_sorted() {
+    /// More than 4 million, scaled like the small limits.
     const ROWS: u64 = 8100;
-    let (kafka, proxy) = DedicatedKafka::borrow_behind_proxy().await;
-    let services = Services::without_postgres().with_kafka(&kafka);
-    let ddl = create_with_random_key("outbox", ", created_at datetime, KEY (created_at)");
-    let mut outbox = Outbox::with_services(&Server::shared(), &ddl, services).await;
+    let ddl = create_with_random_key("outbox", ", created_at datetime");
+    let mut outbox = Outbox::with_table(&Server::shared(), &ddl).await;
     outbox.setup.set("snapshot.mode", "initial");
-    outbox.setup.set("max.queue.size", "500");
     outbox.setup.use_small_limits();
-    outbox.setup.use_kafka_proxy(&proxy);
     outbox.execute(&insert_many(1, ROWS, 1)).await;
-    let times = "UPDATE outbox SET created_at = NOW() - INTERVAL id SECOND";
+    let times = "UPDATE outbox SET created_at = '2020-01-01' + INTERVAL id SECOND";
     outbox.execute(times).await;
 
-    let mut outboxd = start_stalled(&outbox, &proxy).await;
-    let changes = "UPDATE outbox SET created_at = '2020-01-01' WHERE id % 100 = 0";
-    outbox.execute(changes).await;
-    proxy.set_fault(Fault::None);
-
+    let mut outboxd = outbox.start().await;
     outbox.wait_until_stored().await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-    let delivered = BTreeSet::from_iter(outbox.delivered_ids());
-    assert_eq!(
-        Vec::from_iter((1..=ROWS).filter(|id| !delivered.contains(id))),
-        [0; 0]
-    );
+    assert!(outbox.delivered_ids().into_iter().eq(1..=ROWS));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unordered_tables_share_a_warning_and_a_new_tenant_is_sorted_but_not_filtered() {
+async fn refused_sort_sends_nothing_until_the_servers_limit_is_raised() {
+    let server = Server::dedicated()
+        .option("--max-prepared-stmt-count=0")
+        .start();
+    let ddl = create_with_random_key("outbox", ", created_at datetime");
+    let mut outbox = Outbox::with_table(&server, &ddl).await;
+    outbox.setup.set("snapshot.mode", "initial");
+    outbox.execute(&insert_many(1, 20, 1)).await;
+    let times = "UPDATE outbox SET created_at = '2020-01-01' + INTERVAL id SECOND";
+    outbox.execute(times).await;
+
+    let mut outboxd = outbox.setup.spawn();
+    assert_eq!(outboxd.wait_for_exit().await, 3, "{}", outboxd.log());
+    for text in ["max_prepared_stmt_count", "raise the limit that it names"] {
+        assert!(outboxd.log().contains(text), "{}", outboxd.log());
+    }
+    assert_eq!(outbox.delivered_ids(), [0; 0]);
+
+    outbox
+        .execute("SET GLOBAL max_prepared_stmt_count = 10")
+        .await;
+    let _outboxd = outbox.start().await;
+    assert_eq!(outbox.wait_for_id(20).await, Vec::from_iter(1..=20));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn debezium_file_warns_of_ties_and_sorts_a_new_tenant_without_the_filter() {
     let mut outbox = Outbox::new().await;
     let name = outbox.name.clone();
     outbox.setup.set("snapshot.mode", "initial");
@@ -212,13 +224,9 @@ async fn unordered_tables_share_a_warning_and_a_new_tenant_is_sorted_but_not_fil
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     let mut warnings = outboxd.warnings_and_errors();
     warnings.retain(|warning| warning.contains("outboxd.snapshot.order.by"));
-    assert_eq!(warnings.len(), 1, "{warnings:?}");
-    for (table, is_named) in [
-        ("outbox_a", true),
-        ("outbox_b", true),
-        ("outbox_single", false),
-    ] {
-        assert_eq!(warnings[0].contains(table), is_named, "{warnings:?}");
+    assert_eq!(warnings.len(), 2, "{warnings:?}");
+    for table in ["outbox_a", "outbox_b"] {
+        assert!(warnings.concat().contains(table), "{warnings:?}");
     }
 
     let tables = format!("{name}.outbox_.*,{name}.tenant");

@@ -50,6 +50,7 @@ pub struct Select {
     pub hints: Vec<String>,
     pub filter: Option<Expr>,
     pub group_by: Vec<Expr>,
+    pub having: Option<Expr>,
     /// The sort keys, and whether each is descending.
     pub order_by: Vec<(Expr, bool)>,
     pub is_for_json: bool,

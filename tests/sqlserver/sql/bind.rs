@@ -98,6 +98,7 @@ impl Batch<'_> {
             .chain(&mut select.top)
             .chain(&mut select.filter)
             .chain(&mut select.group_by)
+            .chain(&mut select.having)
             .chain(select.order_by.iter_mut().map(|(key, _)| key));
         for expr in clauses {
             self.bind(expr, scopes)?;

@@ -260,6 +260,9 @@ impl Parser<'_> {
         if self.accept("GROUP BY") {
             select.group_by = self.list(Self::value)?;
         }
+        if self.accept("HAVING") {
+            select.having = Some(self.predicate()?);
+        }
         if self.accept("ORDER BY") {
             select.order_by = self.list(|parser| {
                 Ok((

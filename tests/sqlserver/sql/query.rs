@@ -67,6 +67,11 @@ impl Batch<'_> {
             if result.len() == top {
                 break;
             }
+            if let Some(having) = &select.having
+                && self.test(having, &scope)? != Some(true)
+            {
+                continue;
+            }
             let values = self.evaluate_all(select.items.iter().map(|(item, _)| item), &scope)?;
             if !select.is_distinct
                 || result

@@ -43,6 +43,7 @@ impl ChangeRelay<'_> {
             backfill,
             planner,
             delivery,
+            &mut self.snapshot_pause,
             context,
         );
         let outcome = while_claimed(session, &self.writer, status, Box::pin(rows)).await;

@@ -14,8 +14,6 @@ use crate::relay::changes::predecessor;
 use crate::relay::changes::preflight::{ChangePreflight, ensure_readable};
 use crate::relay::delivery::standby_check;
 use crate::relay::error::Failure;
-use crate::relay::gaps::changes::ListedOutboxes;
-use crate::relay::gaps::ledger::selection_hash;
 use crate::relay::supervisor::RunContext;
 use crate::source::changes::{ChangeSession, EarlierRows, SourcePosition};
 
@@ -120,17 +118,8 @@ impl<'c> ChangeRelay<'c> {
 
     /// Opens the gaps of the outboxes that the position does not cover.
     fn check_coverage(&self, preflight: &ChangePreflight<'_>, start: &SourcePosition) {
-        let tables = preflight.tables.iter();
-        let outboxes =
-            Vec::from_iter(tables.map(|table| (table.relation.id, table.name().clone())));
-        let listing = ListedOutboxes {
-            outboxes: &outboxes,
-            selection: selection_hash(self.context.config, self.source.origin().tables),
-            earlier_rows: self.source.earlier_rows(),
-            narrowing: &self.context.config.snapshot_narrowing,
-            // An outbox that is left out before its snapshot is complete has unsent rows of any age.
-            time: start.time().filter(|_| start.after_snapshot().is_none()),
-        };
+        let outboxes = preflight.outbox_names();
+        let listing = preflight.list(&outboxes, &*self.source, start);
 
         self.writer.ledger.change(|record| match preflight.stored {
             Some(_) => record.on_start(&listing),

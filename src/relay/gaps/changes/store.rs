@@ -12,7 +12,7 @@ use std::future::ready;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::record::{Closures, LedgerRecord};
+use super::record::{Closures, LedgerRecord, ListedOutboxes};
 use crate::config::{OffsetStore, Settings};
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{Dismissal, GapLedger};
@@ -62,6 +62,13 @@ impl Loaded {
     /// Returns the gaps that no command has closed.
     pub(in crate::relay) fn into_open_gaps(self) -> GapLedger {
         self.into_former().record.unwrap_or_default().gaps
+    }
+
+    /// Like [`Self::into_open_gaps`], with the gaps that a start with these outboxes would open.
+    pub(in crate::relay) fn into_gaps_after_start(self, listing: &ListedOutboxes<'_>) -> GapLedger {
+        let mut record = self.into_former().record.unwrap_or_default();
+        record.on_start(listing);
+        record.gaps
     }
 
     /// Returns the closures to store for closing this gap, or `None` if it is not open.

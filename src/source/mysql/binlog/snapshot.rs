@@ -4,9 +4,8 @@
 //! was deleted before. `commits` closes the exception to that. A scan ends at the row that was the
 //! last at its start: a later row could overtake one that commits behind the scan.
 //!
-//! A scan by the table's key takes short statements. Any other order comes from a cursor, because
-//! such statements would miss a row whose sort key changes, and could each take a pass over the table.
-//! A table that is too large for a cursor therefore gives up its order, even if that has an index.
+//! A scan by the table's key takes short statements. In any other order, the server lists all rows at
+//! the start, however many there are.
 
 mod commits;
 mod survey;
@@ -22,8 +21,8 @@ use super::position::BinlogPosition;
 use super::resume::ensure_applied;
 use super::server::LogState;
 use super::source::BinlogSource;
-use crate::model::{Predicate, RelationId, TableName, scale_limit};
-use crate::source::changes::{OrderColumns, Result, SnapshotRows};
+use crate::model::{Predicate, RelationId, TableName};
+use crate::source::changes::{OrderColumns, Result, SnapshotRows, TieSearch};
 use crate::source::mysql::catalog::{self, TableDefinition};
 use crate::source::mysql::connection::Connection;
 use crate::source::mysql::error::MySqlError;
@@ -41,17 +40,9 @@ const SURVEY_SQL: &str = "SET SESSION innodb_lock_wait_timeout = 1; SET SESSION 
 
 /// A count only shows the progress, so it must not use up the session's timeout at each attempt.
 const COUNT_TIME_LIMIT: Duration = Duration::from_secs(10);
-/// The most rows that the server lists for a cursor unless it is asked to. With UUIDs as their keys, they take
-/// about 1 GB of temporary space.
-const MAX_SORTED_ROWS: usize = 4_000_000;
-/// The server has no temporary file, disk space, sort memory or prepared statement for a cursor.
-const REFUSAL_ERRORS: [u16; 11] = [1, 3, 14, 1004, 1021, 1026, 1030, 1038, 1041, 1114, 1461];
 
 struct TableSnapshot<S: Survey> {
     reader: Box<dyn SnapshotReader>,
-    options: MySqlOptions,
-    /// Whether the user has chosen the order, so that no other one may take its place.
-    is_order_configured: bool,
     /// The session for everything but the rows.
     survey: S,
     tables: Vec<(Table, RowSelection)>,
@@ -79,13 +70,12 @@ pub(super) async fn open(
     let settings = format!("{SESSION_SQL}; {SURVEY_SQL}");
     survey.execute(&settings).await?;
 
-    let reader = Box::new(RowReader::new(rows));
+    let reader = Box::new(RowReader::new(rows, options.clone()));
     let outboxes = catalog::outboxes(&survey, options).await?;
     let settings = SnapshotSettings {
         options,
         position_table: source.position_table.as_ref(),
         filter: source.snapshot_filter.as_ref(),
-        is_order_configured: !source.snapshot_order.is_empty(),
     };
     Ok(Box::new(TableSnapshot::new(
         reader, survey, outboxes, settings,
@@ -98,7 +88,6 @@ struct SnapshotSettings<'s> {
     options: &'s MySqlOptions,
     position_table: Option<&'s TableName>,
     filter: Option<&'s Predicate>,
-    is_order_configured: bool,
 }
 
 impl<S: Survey> TableSnapshot<S> {
@@ -123,8 +112,6 @@ impl<S: Survey> TableSnapshot<S> {
 
         Self {
             reader,
-            options: settings.options.clone(),
-            is_order_configured: settings.is_order_configured,
             survey,
             tables,
             definitions,
@@ -157,66 +144,13 @@ impl<S: Survey> TableSnapshot<S> {
     }
 
     async fn open_scan(&self, table: &Table, selection: &RowSelection) -> Result<()> {
-        let order = &selection.order_by;
         let key = self.survey.read_key(table.name()).await?;
-
-        let is_key_order = key.as_deref().unwrap_or_default().starts_with(order);
-        if !is_key_order {
-            let Some(obstacle) = self.try_cursor(table, selection).await? else {
-                return Ok(());
-            };
-            tracing::warn!(
-                "The snapshot cannot sort the rows of {} by {}, so it may send events with the same key in \
-                 another order: {obstacle}.",
-                table.name(),
-                order.join(", ")
-            );
+        if !key.unwrap_or_default().starts_with(&selection.order_by) {
+            return self.reader.open(table, selection).await;
         }
 
-        let mut selection = selection.clone();
-        selection.order_by = match key {
-            Some(_) => Vec::new(),
-            // The reader then identifies the rows by the last sort column.
-            None => Vec::from_iter(order.last().cloned()),
-        };
         let limit = self.survey.limit_scan(table.name()).await?;
-        self.reader.open_pages(table, &selection, limit).await
-    }
-
-    /// Opens the scan with a cursor, or returns why the server cannot afford one.
-    async fn try_cursor(&self, table: &Table, selection: &RowSelection) -> Result<Option<String>> {
-        let name = table.name();
-        let order = selection.order_by.join(", ");
-
-        let max_rows = scale_limit(MAX_SORTED_ROWS);
-        if !self.is_order_configured && self.reader.may_exceed(table, selection, max_rows).await? {
-            return Ok(Some(format!(
-                "it may have more than {max_rows} rows to send; to have the server sort them in its \
-                 temporary space anyway, stop outboxd and set outboxd.snapshot.order.by={order}"
-            )));
-        }
-
-        let outcome = self.reader.open_cursor(table, selection, &self.options);
-        let refusal = match outcome.await {
-            Ok(()) => return Ok(None),
-            Err(error)
-                if error
-                    .code()
-                    .is_some_and(|code| REFUSAL_ERRORS.contains(&code)) =>
-            {
-                error
-            }
-            Err(error) => return Err(error.into()),
-        };
-
-        if self.is_order_configured {
-            let message = format!(
-                "the rows of table {name} cannot be sorted by {order}: {refusal}; raise the server's limit, \
-                 or remove outboxd.snapshot.order.by"
-            );
-            return Err(MySqlError::Unusable(message).into());
-        }
-        Ok(Some(refusal.to_string()))
+        self.reader.open_pages(table, selection, limit).await
     }
 }
 
@@ -231,9 +165,9 @@ impl<S: Survey> SnapshotRows for TableSnapshot<S> {
         self.explain(table.relation.id, result).await
     }
 
-    async fn has_several_rows(&self, table: &Table, selection: &RowSelection) -> Result<bool> {
-        let result = self.reader.may_exceed(table, selection, 1).await;
-        self.explain(table.relation.id, result).await
+    async fn has_ties(&self, search: &TieSearch<'_>) -> Result<bool> {
+        let result = self.reader.has_ties(search).await;
+        self.explain(search.table.relation.id, result).await
     }
 
     async fn wait_for_commits(&mut self, table: &Table) -> Result<bool> {

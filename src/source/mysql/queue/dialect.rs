@@ -77,6 +77,20 @@ impl MySql {
     fn hex_text(expression: &str) -> String {
         format!("CONCAT({}, LOWER(HEX({expression})))", literal("\\x"))
     }
+
+    /// See [`Dialect::json_field`].
+    pub(in crate::source::mysql) fn extract_field(&self, column: &str, path: &JsonPath) -> String {
+        let fields = path.fields().iter();
+        let path: String = fields
+            .map(|field| format!(".{}", serde_json::Value::from(field.as_str())))
+            .collect();
+        let (json, path) = (self.cast_to_text(column), literal(&format!("${path}")));
+        let field = format!("JSON_EXTRACT({json}, {path})");
+        // `JSON_EXTRACT` fails on invalid JSON, so one such row would stop all reads.
+        exact(&format!(
+            "CASE WHEN NOT JSON_VALID({json}) THEN NULL WHEN JSON_TYPE({field}) <> 'NULL' THEN JSON_UNQUOTE({field}) END"
+        ))
+    }
 }
 
 impl Dialect for MySql {
@@ -191,16 +205,7 @@ impl Dialect for MySql {
     }
 
     fn json_field(&self, _: &TableMapping, column: &str, path: &JsonPath) -> String {
-        let fields = path.fields().iter();
-        let path: String = fields
-            .map(|field| format!(".{}", serde_json::Value::from(field.as_str())))
-            .collect();
-        let (json, path) = (self.cast_to_text(column), literal(&format!("${path}")));
-        let field = format!("JSON_EXTRACT({json}, {path})");
-        // `JSON_EXTRACT` fails on invalid JSON, so one such row would stop all reads.
-        exact(&format!(
-            "CASE WHEN NOT JSON_VALID({json}) THEN NULL WHEN JSON_TYPE({field}) <> 'NULL' THEN JSON_UNQUOTE({field}) END"
-        ))
+        self.extract_field(column, path)
     }
 
     fn has_id(&self, table: &Table, column: &str, ids: &[String]) -> String {

@@ -20,8 +20,7 @@ use crate::source::mysql::options::MySqlOptions;
 type Result<T> = std::result::Result<T, MySqlError>;
 
 /// The settings that the cursor's session takes from that of the rows.
-const SHARED_SETTINGS_SQL: &str =
-    "SELECT @@GLOBAL.server_uuid, DATABASE(), @@time_zone, @@wait_timeout";
+const SHARED_SETTINGS: &str = "DATABASE(), @@time_zone, @@wait_timeout";
 const LISTING: &str = "listing a table's rows in order";
 
 /// An open cursor, on a connection of its own. Dropping it frees the server's temporary space.
@@ -134,18 +133,23 @@ impl Cursor {
 
 /// Opens a session on the same server as another one, in which a query has the same result.
 async fn connect_like(session: &Connection, options: &MySqlOptions) -> Result<Exchange> {
-    let rows = session.query(SHARED_SETTINGS_SQL).await?;
+    let select_server = if session.server().is_mariadb {
+        "SELECT @@GLOBAL.server_id"
+    } else {
+        "SELECT @@GLOBAL.server_uuid"
+    };
+    let sql = format!("{select_server}, {SHARED_SETTINGS}");
+    let rows = session.query(&sql).await?;
     let setting = |index| rows.first().and_then(|row| row.text(index));
-    let (Some(server_uuid), Some(zone), Some(timeout)) = (setting(0), setting(2), setting(3))
-    else {
+    let (Some(server), Some(zone), Some(timeout)) = (setting(0), setting(2), setting(3)) else {
         return Err(invalid("a setting"));
     };
 
     // Another server could lack rows that precede the snapshot's position.
     let mut exchange = handshake::log_in(options).await?;
-    if exchange.select("SELECT @@GLOBAL.server_uuid").await? != server_uuid {
+    if exchange.select(select_server).await? != server {
         let address = login::address(options);
-        let message = format!("{address} has led to another server during the snapshot");
+        let message = format!("{address} has led to another server while a table was read");
         return Err(MySqlError::NotYet(message));
     }
 

@@ -5,21 +5,22 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::sync::Mutex;
 
-use super::scan::{Scan, is_search_timeout, where_condition};
+use super::scan::{Scan, where_condition};
 use crate::source::DatabaseError;
-use crate::source::mysql::connection::{Connection, quote_table};
+use crate::source::changes::{KeyPart, TieSearch};
+use crate::source::mysql::connection::{Connection, literal, quote, quote_table};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
+use crate::source::mysql::queue::{MySql, texts};
+use crate::source::sql::ties::{TieQueries, has_time_ordered_ids};
+use crate::source::sql::{Dialect, TextRow};
 use crate::source::table::{
     FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table, TableReader,
 };
 
 type Result<T> = std::result::Result<T, DatabaseError>;
 
-/// The time for finding out whether a table is small.
-const SIZE_SEARCH_TIME: Duration = Duration::from_secs(20);
-
-/// What a snapshot needs for a table of any size. MariaDB is not supported.
+/// What a snapshot needs for a table of any size.
 #[async_trait]
 pub(in crate::source::mysql) trait SnapshotReader: TableReader {
     /// Counts the selected rows. The server refuses to go on after `limit`.
@@ -30,44 +31,41 @@ pub(in crate::source::mysql) trait SnapshotReader: TableReader {
         limit: Duration,
     ) -> Result<u64>;
 
-    /// Returns `false` if a short search shows that at most `limit` rows are selected.
-    async fn may_exceed(
-        &self,
-        table: &Table,
-        selection: &RowSelection,
-        limit: usize,
-    ) -> Result<bool>;
+    /// See [`SnapshotRows::has_ties`](crate::source::changes::SnapshotRows::has_ties).
+    async fn has_ties(&self, search: &TieSearch<'_>) -> Result<bool>;
 
-    /// Starts an ordered scan in short statements. Each page lists the rows within `limit`, selected or
-    /// not, because the search for a page of rare ones could outlast the session's timeout.
+    /// Starts a scan by the table's key. Each page lists the rows within `limit`, selected or not,
+    /// because the search for a page of rare ones could outlast the session's timeout.
     async fn open_pages(
         &self,
         table: &Table,
         selection: &RowSelection,
         limit: Option<RowCondition>,
     ) -> Result<()>;
-
-    /// Starts an ordered scan of the rows that are selected now. It takes one pass over the table and
-    /// temporary space for the rows' keys, and returns a row even if its sort key changes.
-    async fn open_cursor(
-        &self,
-        table: &Table,
-        selection: &RowSelection,
-        options: &MySqlOptions,
-    ) -> std::result::Result<(), MySqlError>;
 }
 
 /// A reader that holds no lock or transaction, and runs no statement, between its calls.
 pub(crate) struct RowReader {
     connection: Connection,
+    /// The options for a cursor's connection.
+    options: MySqlOptions,
     scan: Mutex<Option<Scan>>,
 }
 
 impl RowReader {
     /// Creates a reader, which may change the session's time zone.
-    pub(crate) fn new(connection: Connection) -> Self {
-        let scan = Mutex::default();
-        Self { connection, scan }
+    pub(crate) fn new(connection: Connection, options: MySqlOptions) -> Self {
+        Self {
+            connection,
+            options,
+            scan: Mutex::default(),
+        }
+    }
+
+    async fn query_within(&self, query: &str, limit: Duration) -> Result<Vec<TextRow>> {
+        let sql = self.connection.with_time_limit(query, limit);
+        let rows = self.connection.query(&sql).await?;
+        Ok(rows.iter().map(|row| texts(row, 0)).collect())
     }
 
     async fn read_count(&self, sql: &str) -> Result<u64> {
@@ -85,6 +83,14 @@ fn count_query(table: &Table, selection: &RowSelection) -> Result<String> {
     ))
 }
 
+fn key_part_sql(table: &Table, part: &KeyPart) -> String {
+    let column = quote(&part.column);
+    match &part.field {
+        Some(path) => MySql.extract_field(&column, path),
+        None => MySql.text(table, &column),
+    }
+}
+
 #[async_trait]
 impl SnapshotReader for RowReader {
     async fn count_within(
@@ -98,22 +104,34 @@ impl SnapshotReader for RowReader {
             .await
     }
 
-    async fn may_exceed(
-        &self,
-        table: &Table,
-        selection: &RowSelection,
-        limit: usize,
-    ) -> Result<bool> {
-        let sql = format!(
-            "SELECT 1 FROM {} WHERE {} LIMIT {limit}, 1",
-            quote_table(table.name()),
-            where_condition(table, selection)?
-        );
-        let sql = self.connection.with_time_limit(&sql, SIZE_SEARCH_TIME);
-        match self.connection.query(&sql).await {
-            Err(error) if is_search_timeout(&error) => Ok(true),
-            rows => Ok(!rows?.is_empty()),
+    async fn has_ties(&self, search: &TieSearch<'_>) -> Result<bool> {
+        let TieSearch {
+            table, time_limit, ..
+        } = *search;
+        let condition = where_condition(table, search.selection)?;
+        let queries = TieQueries {
+            dialect: &MySql,
+            table,
+            order: search.order,
+            condition: &condition,
+        };
+
+        let sample = self.query_within(&queries.sample_ids(), time_limit).await?;
+        if has_time_ordered_ids(&sample) {
+            return Ok(false);
         }
+
+        let mut key = Vec::from_iter(search.key.iter().map(|part| key_part_sql(table, part)));
+        if key.is_empty() {
+            key.push(literal("constant"));
+        }
+        let source = quote_table(table.name());
+        let all_rows = |values: &str| format!("SELECT {values} FROM {source} WHERE {condition}");
+
+        // Sorting many groups is much faster than collecting them in a temporary table.
+        let query = queries.find_tie(&key, all_rows);
+        let query = query.replacen("SELECT", "SELECT SQL_BIG_RESULT", 1);
+        Ok(!self.query_within(&query, time_limit).await?.is_empty())
     }
 
     async fn open_pages(
@@ -129,19 +147,6 @@ impl SnapshotReader for RowReader {
             ..RowSelection::default()
         };
         scan.list_condition = where_condition(table, &listed)?;
-        *self.scan.lock().await = Some(scan);
-        Ok(())
-    }
-
-    async fn open_cursor(
-        &self,
-        table: &Table,
-        selection: &RowSelection,
-        options: &MySqlOptions,
-    ) -> std::result::Result<(), MySqlError> {
-        let columns = Vec::from_iter(table.value_names());
-        let mut scan = Scan::open(&self.connection, table, &columns, selection, true).await?;
-        scan.open_cursor(&self.connection, options).await?;
         *self.scan.lock().await = Some(scan);
         Ok(())
     }
@@ -177,7 +182,10 @@ impl TableReader for RowReader {
 
     async fn open(&self, table: &Table, selection: &RowSelection) -> Result<()> {
         let columns = Vec::from_iter(table.value_names());
-        let scan = Scan::open(&self.connection, table, &columns, selection, true).await?;
+        let mut scan = Scan::open(&self.connection, table, &columns, selection, true).await?;
+        if !scan.is_in_key_order {
+            scan.open_cursor(&self.connection, &self.options).await?;
+        }
         *self.scan.lock().await = Some(scan);
         Ok(())
     }

@@ -1,12 +1,11 @@
 //! An ordered scan of a table, which returns each row that exists throughout.
 //!
-//! The scan lists the identities of the next rows, and then fetches those rows. Ordinarily, each list
-//! is a query for the rows that follow the last one listed. With a cursor, all lists are parts of one
-//! result. Memory is bounded (rule R5), except for pages in an order other than the key's, which only
-//! commands use: they miss a row whose sort key changes, so the scan remembers what they have listed.
+//! The scan lists the identities of the next rows, and then fetches those rows, so its memory is bounded
+//! (rule R5). In the order of the table's key, each list is a query for the rows that follow the last
+//! one listed. In any other order, such queries would miss a row whose sort key changes, and could each
+//! take a pass over the table, so all lists are parts of one cursor's result.
 
 use std::collections::VecDeque;
-use std::hash::{BuildHasher, RandomState};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -23,10 +22,11 @@ use crate::source::table::{FetchSize, RowCondition, RowSelection, StoredRow, Tab
 
 type Result<T> = std::result::Result<T, MySqlError>;
 
-/// The number of rows that are listed at once. If neither an index nor a cursor has their order,
-/// each list takes a pass over the table, so these lists are longer.
-const INDEXED_LIST_ROWS: usize = 10_000;
-const SORTED_LIST_ROWS: usize = 100_000;
+/// The number of rows that are listed at once.
+const LIST_ROWS: usize = 10_000;
+
+/// The server has no temporary file, disk space, sort memory or prepared statement for a cursor.
+const CURSOR_ERRORS: [u16; 11] = [1, 3, 14, 1004, 1021, 1026, 1030, 1038, 1041, 1114, 1461];
 
 /// The time allowed for finding the newest rows, and the errors for exceeding it.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,7 +36,8 @@ pub(super) struct Scan {
     layout: Layout,
     identity: Identity,
     order: SortKey,
-    list_rows: usize,
+    /// Whether the order is that of the identity, so that the scan needs no cursor.
+    pub(super) is_in_key_order: bool,
     /// The condition on the rows that are returned, and that on those which a page lists.
     condition: String,
     pub(super) list_condition: String,
@@ -50,14 +51,6 @@ pub(super) struct Scan {
     /// The sort key of the last row listed.
     position: Option<Vec<Option<String>>>,
     has_listed_all: bool,
-    seen: Option<SeenRows>,
-}
-
-/// What it takes to find the rows that a scan's pages have missed.
-struct SeenRows {
-    key_order: SortKey,
-    hasher: RandomState,
-    hashes: Vec<u64>,
 }
 
 impl Scan {
@@ -106,19 +99,10 @@ impl Scan {
         let selected = [stored, computed_names].concat();
         let place = |name: &&str| selected.iter().position(|it| it == name);
         let condition = where_condition(table, selection)?;
-        let seen = SeenRows {
-            key_order: SortKey::new(&layout, &key, is_steady)?,
-            hasher: RandomState::new(),
-            hashes: Vec::new(),
-        };
         Ok(Self {
-            seen: (!order.starts_with(&key)).then_some(seen),
             identity: Identity::new(&layout, &key)?,
             order: SortKey::new(&layout, &order, is_steady)?,
-            list_rows: scale_limit(match order == key {
-                true => INDEXED_LIST_ROWS,
-                false => SORTED_LIST_ROWS,
-            }),
+            is_in_key_order: order.starts_with(&key),
             list_condition: condition.clone(),
             condition,
             select_list,
@@ -132,7 +116,8 @@ impl Scan {
         })
     }
 
-    /// Lets the server list all rows now, and keep the list.
+    /// Lets the server list all rows now, and keep the list. That takes one pass over the table, and
+    /// temporary space for the rows' keys.
     pub(super) async fn open_cursor(
         &mut self,
         connection: &Connection,
@@ -145,8 +130,27 @@ impl Scan {
             self.condition,
             self.order.order_list(false)
         );
-        self.cursor = Some(Cursor::open(options, connection, &query).await?);
+        let cursor = Cursor::open(options, connection, &query).await;
+        self.cursor = Some(cursor.map_err(|error| self.explain_refusal(error))?);
         Ok(())
+    }
+
+    /// Adds the remedy to an error for which the server lacks a resource. No other order takes the
+    /// place of the right one (rule R3).
+    fn explain_refusal(&self, error: MySqlError) -> MySqlError {
+        if !error
+            .code()
+            .is_some_and(|code| CURSOR_ERRORS.contains(&code))
+        {
+            return error;
+        }
+
+        MySqlError::Unusable(format!(
+            "the server cannot sort the rows of table {}: {error}; free about 250 MB for each million rows in \
+             its tmpdir and its data directory, or raise the limit that it names, and try again; or select \
+             fewer rows, with outboxd.snapshot.filter for a snapshot or --since for a command",
+            self.layout.name()
+        ))
     }
 
     /// Returns the next rows, or an empty vector at the end.
@@ -158,13 +162,6 @@ impl Scan {
         loop {
             if self.listed.is_empty() && !self.has_listed_all {
                 self.list_next(connection).await?;
-            }
-            // A single page has missed nothing.
-            let is_due = |seen: &mut SeenRows| seen.hashes.len() >= self.list_rows;
-            if self.listed.is_empty()
-                && let Some(seen) = self.seen.take_if(is_due)
-            {
-                self.list_missed(connection, seen).await?;
             }
 
             let ids = Vec::from_iter(self.listed.iter().take(fetch_size.rows()).cloned());
@@ -199,7 +196,7 @@ impl Scan {
             Some(id) => self.listed.push_back(id),
             None => has_null = true,
         };
-        self.has_listed_all = !cursor.fetch(scale_limit(INDEXED_LIST_ROWS), add).await?;
+        self.has_listed_all = !cursor.fetch(scale_limit(LIST_ROWS), add).await?;
         if has_null {
             return Err(no_key(&self.layout));
         }
@@ -207,39 +204,11 @@ impl Scan {
     }
 
     async fn list_page(&mut self, connection: &Connection) -> Result<()> {
-        let query = self.list_query(false, self.list_rows);
+        let limit = scale_limit(LIST_ROWS);
+        let query = self.list_query(false, limit);
         self.list(connection, &format!("SELECT {query}")).await?;
-        self.has_listed_all = self.listed.len() < self.list_rows;
-
-        if let Some(SeenRows { hasher, hashes, .. }) = &mut self.seen {
-            hashes.extend(self.listed.iter().map(|id| hasher.hash_one(id)));
-        }
+        self.has_listed_all = self.listed.len() < limit;
         Ok(())
-    }
-
-    /// Searches the table by its key for the rows that no page has listed, and lists them in order.
-    async fn list_missed(&mut self, connection: &Connection, mut seen: SeenRows) -> Result<()> {
-        seen.hashes.sort_unstable();
-        let is_missed = |id: &RowId| {
-            let hash = seen.hasher.hash_one(id);
-            seen.hashes.binary_search(&hash).is_err()
-        };
-
-        let order = std::mem::replace(&mut self.order, seen.key_order);
-        let mut missed = Vec::new();
-        (self.position, self.has_listed_all) = (None, false);
-        while !self.has_listed_all {
-            self.list_page(connection).await?;
-            missed.extend(self.listed.drain(..).filter(is_missed));
-        }
-        if missed.is_empty() {
-            return Ok(());
-        }
-
-        (self.order, self.position) = (order, None);
-        self.list_condition = self.identity.is_one_of(&missed);
-        self.list_rows = u32::MAX as usize;
-        self.list_page(connection).await
     }
 
     fn convert(&self, row: &TextRow) -> StoredRow {
@@ -305,7 +274,7 @@ impl Scan {
 }
 
 /// Returns whether the server has ended a statement at its time limit.
-pub(super) fn is_search_timeout(error: &MySqlError) -> bool {
+fn is_search_timeout(error: &MySqlError) -> bool {
     error
         .code()
         .is_some_and(|code| TIMEOUT_ERRORS.contains(&code))

@@ -57,6 +57,7 @@ impl StoredTables for SourceTables {
         let queue = self.database.queue(outbox, key, &options).await?.ok();
         Ok(queue.map(|queue| OrderColumns {
             order_column: queue.order_column().to_owned(),
+            is_generated: queue.keys.is_numbered,
             created_column: queue.created_column().map(str::to_owned),
         }))
     }

@@ -137,6 +137,35 @@ async fn suggested_key_does_not_change_the_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn tied_rows_of_a_key_need_a_chosen_order() {
+    let events = Events::create(UUID_KEY).await;
+    let create = format!(
+        "CREATE TABLE dbo.Untimed ({UUID_KEY}, Type nvarchar(50) NOT NULL, AggregateId nvarchar(50) NULL, \
+         Payload nvarchar(max) NOT NULL, ProcessedAt datetime2 NULL)"
+    );
+    let insert = |key: &str| {
+        format!(
+            "INSERT INTO dbo.Untimed (EventId, Type, AggregateId, Payload) VALUES (NEWID(), 'Placed', {key}, '1')"
+        )
+    };
+    events.server.run(&create).await;
+    for key in ["'a'", "'b'", "NULL", "NULL"] {
+        events.server.run(&insert(key)).await;
+    }
+
+    let mut setup = without_broker(events.plain_setup());
+    setup.set("table.include.list", "dbo.Untimed");
+    setup.run_command("check", &[]).assert_exit(0, &[]);
+
+    events.server.run(&insert("'a'")).await;
+    let choice = r#""outboxd.poll.order.by": "EventId""#;
+    setup.run_command("check", &[]).assert_exit(1, &[choice]);
+    setup.set("outboxd.poll.order.by", "EventId");
+    setup.run_command("check", &[]).assert_exit(0, &[]);
+    events.server.assert_no_unknown_statements();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn order_of_a_uniqueidentifier_is_explained() {
     let events = Events::create(UUID_KEY).await;
     let mut setup = without_broker(events.setup());

@@ -16,7 +16,6 @@ type Reply<T> = std::result::Result<T, MySqlError>;
 /// The rows have the keys 1 to this.
 const ROWS: usize = 250;
 const LOCK_TIMEOUT: u16 = 1205;
-const TABLE_FULL: u16 = 1114;
 const UNKNOWN_COLUMN: u16 = 1054;
 
 #[derive(Default)]
@@ -27,9 +26,6 @@ struct State {
     /// The error with which each statement on the rows fails.
     error: Option<u16>,
     key: Option<Vec<String>>,
-    count: usize,
-    /// The error with which a cursor is refused.
-    refusal: Option<u16>,
     scan: Option<String>,
 }
 
@@ -125,8 +121,9 @@ impl TableReader for Model {
         unreachable!()
     }
 
-    async fn open(&self, _: &Table, _: &RowSelection) -> Result<()> {
-        unreachable!()
+    async fn open(&self, _: &Table, selection: &RowSelection) -> Result<()> {
+        self.0.lock().scan = Some(format!("sorted by {}", selection.order_by.join(" ")));
+        Ok(())
     }
 
     async fn fetch(&self, _: &mut FetchSize) -> Result<Vec<StoredRow>> {
@@ -144,26 +141,16 @@ impl SnapshotReader for Model {
     async fn open_pages(
         &self,
         _: &Table,
-        selection: &RowSelection,
+        _: &RowSelection,
         limit: Option<RowCondition>,
     ) -> Result<()> {
         let end = limit.map_or("", |_| " to the last row");
-        let order = selection.order_by.first().map_or("key", String::as_str);
-        self.0.lock().scan = Some(format!("pages by {order}{end}"));
+        self.0.lock().scan = Some(format!("pages{end}"));
         Ok(self.run_statement()?)
     }
 
-    async fn may_exceed(&self, _: &Table, _: &RowSelection, limit: usize) -> Result<bool> {
-        Ok(self.0.lock().count > limit)
-    }
-
-    async fn open_cursor(&self, _: &Table, rows: &RowSelection, _: &MySqlOptions) -> Reply<()> {
-        let mut state = self.0.lock();
-        if let Some(code) = state.refusal {
-            return Err(MySqlError::from_server(code, ""));
-        }
-        state.scan = Some(format!("cursor by {}", rows.order_by.join(" ")));
-        Ok(())
+    async fn has_ties(&self, _: &TieSearch<'_>) -> Result<bool> {
+        unreachable!()
     }
 }
 
@@ -179,7 +166,6 @@ fn start(outbox: TableDefinition) -> (Model, TableSnapshot<Model>, Table, RowSel
         options: &MySqlOptions::example(),
         position_table: Some(&own),
         filter: None,
-        is_order_configured: false,
     };
     let snapshot = TableSnapshot::new(Box::new(model.clone()), model.clone(), outboxes, settings);
 
@@ -202,60 +188,19 @@ fn wait_lasts_until_every_row_is_committed() {
     }
 }
 
-/// Opens a scan of a table with the key `id`, and returns how it reads or whether its error is transient.
-fn open_scan(
-    order: &str,
-    is_order_configured: bool,
-    change: impl FnOnce(&mut State),
-) -> std::result::Result<String, bool> {
-    let (model, mut snapshot, outbox, mut selection) = start(define("id time"));
-    model.0.lock().key = Some(names("id"));
-    change(&mut model.0.lock());
-    snapshot.is_order_configured = is_order_configured;
-    selection.order_by = names(order);
-
-    let outcome = block_on(snapshot.open(&outbox, &selection));
-    outcome.map_err(|error| error.class().is_transient())?;
-    let scan = model.0.lock().scan.take();
-    Ok(scan.unwrap())
-}
-
-const BY_KEY: &str = "pages by key to the last row";
-const BY_TIME: &str = "cursor by time";
-
 #[test]
 fn only_the_key_is_read_in_pages() {
-    for (order, expected) in [("", BY_KEY), ("id", BY_KEY), ("time", BY_TIME)] {
-        assert_eq!(open_scan(order, false, |_| {}).unwrap(), expected);
-    }
-}
-
-#[test]
-fn large_table_is_sorted_only_on_request() {
-    let max_rows = scale_limit(MAX_SORTED_ROWS);
-    for (count, is_configured, expected) in [
-        (max_rows, false, BY_TIME),
-        (max_rows + 1, false, BY_KEY),
-        (max_rows + 1, true, BY_TIME),
+    for (order, expected) in [
+        ("", "pages to the last row"),
+        ("id", "pages to the last row"),
+        ("time", "sorted by time"),
     ] {
-        let scan = open_scan("time", is_configured, |state| state.count = count);
-        assert_eq!(scan.unwrap(), expected, "{count} {is_configured}");
-    }
-}
+        let (model, snapshot, outbox, mut selection) = start(define("id time"));
+        model.0.lock().key = Some(names("id"));
+        selection.order_by = names(order);
 
-#[test]
-fn refused_cursor_gives_up_only_an_order_that_nobody_chose() {
-    for (error, is_configured, has_key, expected) in [
-        (TABLE_FULL, false, true, Ok(BY_KEY)),
-        (TABLE_FULL, false, false, Ok("pages by id")),
-        (TABLE_FULL, true, true, Err(false)),
-        (LOCK_TIMEOUT, false, true, Err(true)),
-    ] {
-        let scan = open_scan("time id", is_configured, |state| {
-            state.refusal = Some(error);
-            state.key.take_if(|_| !has_key);
-        });
-        assert_eq!(scan, expected.map(str::to_owned), "{error} {is_configured}");
+        block_on(snapshot.open(&outbox, &selection)).unwrap();
+        assert_eq!(model.0.lock().scan.as_deref(), Some(expected));
     }
 }
 
