@@ -118,7 +118,8 @@ pub(super) fn resolve(
         let routes_by_partition_id = (sinks::selected(reader).routes_by_partition_id)(reader);
         router::apply_server_sink_limits(reader, alias, router, routes_by_partition_id);
     }
-    let expansion = router::expansion(reader, transforms.router_alias());
+    let is_binlog = raw.source() == SourceKind::MySqlBinlog;
+    let expansion = router::expansion(reader, transforms.router_alias(), is_binlog);
     let convert = converters::options(reader, decoding.is_some(), transforms.sends_changes());
     let avro = avro::converters(reader);
     schemas::check(reader, convert.as_ref());

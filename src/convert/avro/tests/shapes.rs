@@ -64,6 +64,7 @@ fn expansion() -> impl Strategy<Value = Expansion> {
         null_members,
         empty_arrays,
         field_names,
+        ..Expansion::default()
     })
 }
 
