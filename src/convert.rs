@@ -95,6 +95,9 @@ pub enum Converter {
     /// Passes text through unchanged and decodes `bytea` to raw bytes. This is the default without
     /// a Kafka Connect worker configuration.
     Plain,
+    /// Like `Plain`, but writes a struct, an array or a map as JSON. It takes the place of `Plain` and
+    /// `String` for an event's payload, which must never be a description of a Java object.
+    Payload,
     /// `org.apache.kafka.connect.storage.StringConverter`: a value's `toString`.
     String,
     /// `org.apache.kafka.connect.json.JsonConverter`: a JSON value.
@@ -207,6 +210,19 @@ impl Converter {
         }
     }
 
+    /// Returns this converter with `replacement` wherever it would write a value's `toString`.
+    pub(crate) fn with_text_converter(&self, replacement: Self) -> Self {
+        match self {
+            Self::Plain | Self::Payload | Self::String => replacement,
+            Self::BinaryData {
+                delegate: Some(delegate),
+            } => Self::BinaryData {
+                delegate: Some(Box::new(delegate.with_text_converter(replacement))),
+            },
+            other => other.clone(),
+        }
+    }
+
     /// Returns `true` if the converter itself uses a column's NOT NULL constraint or default, which
     /// must then be read from the catalog.
     pub fn needs_column_metadata(&self) -> bool {
@@ -312,6 +328,15 @@ impl Converter {
                 data,
             ) if schema.kind != Kind::Bytes => return delegate.write(Some(schema), data, out),
             (_, Data::Null) => return Ok(false),
+            (Self::Payload, data) => {
+                if let Some(style) = self.json_style(schema) {
+                    json::push_data(out, schema, data, style)?;
+                } else if let Some(number) = placeholder::to_decimal(data) {
+                    out.extend_from_slice(number.to_plain_string().as_bytes());
+                } else {
+                    return Self::Plain.write(Some(schema), data, out);
+                }
+            }
             (Self::Plain | Self::ByteArray | Self::BinaryData { .. }, Data::Bytes(bytes)) => {
                 out.extend_from_slice(bytes);
             }
@@ -365,6 +390,11 @@ impl Converter {
                 replace_nulls,
                 has_schemas: schemas,
             }),
+            Self::Payload if placeholder::is_structure(schema) => Some(json::JsonStyle {
+                decimal: DecimalFormat::Numeric,
+                replace_nulls: false,
+                has_schemas: false,
+            }),
             Self::BinaryData { delegate } if schema.kind != Kind::Bytes => {
                 delegate.as_ref()?.json_style(schema)
             }
@@ -377,7 +407,7 @@ impl Converter {
 impl fmt::Display for Converter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Plain => f.write_str("plain text"),
+            Self::Plain | Self::Payload => f.write_str("plain text"),
             Self::String => f.write_str(STRING_CONVERTER),
             Self::Json { schemas, .. } => write!(f, "{JSON_CONVERTER} (schemas.enable={schemas})"),
             Self::SimpleHeader => f.write_str(SIMPLE_HEADER_CONVERTER),

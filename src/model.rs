@@ -47,6 +47,7 @@ mod renewal;
 mod row;
 mod row_checksum;
 mod schema_metadata;
+mod sent_times;
 mod shell_word;
 mod size;
 mod slot;
@@ -64,6 +65,7 @@ mod unsent;
 mod utc;
 mod uuid_text;
 mod worker_record;
+mod zone_offsets;
 
 pub use crate::compat::finding::{Finding, Severity};
 pub use crate::compat::records::OutgoingRecord;
@@ -127,6 +129,7 @@ pub(crate) use row::RowDefect;
 pub use row::{Column, Relation, RelationId, Row, TypeOid, Value};
 pub(crate) use row_checksum::RowChecksum;
 pub(crate) use schema_metadata::SchemaMetadata;
+pub(crate) use sent_times::{ColumnZones, SentTimes};
 pub(crate) use shell_word::is_terminal_control;
 pub use shell_word::shell_word;
 pub(crate) use size::format_size;
@@ -155,6 +158,7 @@ pub(crate) use unsent::UnsentReason;
 pub(crate) use utc::format_millis;
 pub(crate) use uuid_text::{canonical_uuid, parse_binary_id};
 pub(crate) use worker_record::WorkerRecord;
+pub(crate) use zone_offsets::ZoneOffsets;
 
 // Aliases for names from earlier releases.
 #[doc(hidden)]

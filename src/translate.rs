@@ -161,7 +161,10 @@ impl EventTranslator {
     ///
     /// # Errors
     /// Fails if the header converter cannot encode a context header or a transform's literal.
-    pub(crate) fn new(config: TranslatorConfig<'_>) -> Result<Self, convert::ConvertError> {
+    pub(crate) fn new(mut config: TranslatorConfig<'_>) -> Result<Self, convert::ConvertError> {
+        let value = &mut config.converters.value;
+        *value = value.with_text_converter(convert::Converter::Payload);
+
         let headers = HeaderAssembler::new(&config)?;
         let messages = MessageOutbox::new(&config);
 

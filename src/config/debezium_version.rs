@@ -1,6 +1,6 @@
 //! Determines the version of Debezium that a connector replaces.
 
-use super::own_mapping::is_router_optional;
+use super::own_mapping::{is_router_optional, lists_router};
 use super::reader::ConfigReader;
 use crate::model::DebeziumVersion;
 
@@ -20,11 +20,7 @@ fn find(reader: &ConfigReader<'_>) -> Option<DebeziumVersion> {
     }
 
     // Only the option changes the records of a connector with the event router, or with outboxd's own mapping.
-    let listed = reader.text("transforms").unwrap_or_default().split(',');
-    let mut classes = listed
-        .filter_map(|alias| reader.configured_value(&format!("transforms.{}.type", alias.trim())));
-    let has_router =
-        is_router_optional(reader) || classes.any(|class| class.ends_with("EventRouter"));
+    let has_router = is_router_optional(reader) || lists_router(reader);
     (has_version_1_names(reader) && !has_router).then_some(DebeziumVersion::OLDEST)
 }
 

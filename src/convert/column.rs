@@ -11,13 +11,17 @@ mod modes;
 mod time;
 mod variant;
 
+use std::sync::Arc;
+
 pub(crate) use default::DefaultExpression;
 pub use modes::{BinaryMode, DecimalMode, HstoreMode, IntervalMode, Modes, TimeMode};
 
 use super::avro::AvroError;
 use super::bytes::decode_bytea;
-use super::{ConvertError, Converter, Data, Kind, Schema};
-use crate::model::{ColumnType, MatchError, TypeName, TypeOid, TypeVariant, UserType, Value};
+use super::{ConvertError, Converter, Data, Decimal, Kind, Schema};
+use crate::model::{
+    ColumnType, MatchError, TypeName, TypeOid, TypeVariant, UserType, Value, ZoneOffsets,
+};
 
 const JSON_SCHEMA_NAME: &str = "io.debezium.data.Json";
 
@@ -44,6 +48,8 @@ pub(super) enum ValueParser {
     Decimal(decimal::NumericFormat),
     Money(DecimalMode),
     Time(time::TemporalFormat),
+    /// A local time, which is converted to UTC before this column parses it.
+    LocalTime(Arc<ZoneOffsets>, Box<Column>),
     Bits,
     /// `bit(1)` or `bit varying(1)`.
     Bit,
@@ -306,6 +312,14 @@ impl Column {
         }
     }
 
+    /// Returns a column that converts its local times from this zone to UTC.
+    pub(crate) fn in_zone(self, zone: &Arc<ZoneOffsets>) -> Self {
+        Self {
+            schema: self.schema.clone(),
+            parser: ValueParser::LocalTime(Arc::clone(zone), Box::new(self)),
+        }
+    }
+
     /// Checks that `option` can read JSON from the column's text format.
     pub(crate) fn require_json(&self, option: &'static str) -> Result<(), UnsupportedType> {
         let is_json = self.schema.name.is_none() || self.schema.is_named(JSON_SCHEMA_NAME);
@@ -412,6 +426,15 @@ impl Column {
             ValueParser::Integer => text
                 .parse()
                 .map(Data::Integer)
+                // Only a decimal can hold the upper half of MySQL's BIGINT UNSIGNED.
+                .or_else(|_| {
+                    text.parse::<u64>().map(|number| {
+                        Data::Decimal(Decimal {
+                            unscaled: number.into(),
+                            scale: 0,
+                        })
+                    })
+                })
                 .map_err(|_| invalid_number()),
             ValueParser::Unsigned => text
                 .parse()
@@ -436,6 +459,9 @@ impl Column {
                 }
                 data => Ok(data),
             },
+            ValueParser::LocalTime(zone, column) => {
+                column.read(zone.to_utc(text).as_deref().unwrap_or(text).as_bytes())
+            }
             ValueParser::Bits => misc::parse_bits(text),
             ValueParser::Bit => match text {
                 "1" => Ok(Data::Boolean(true)),

@@ -80,6 +80,12 @@ pub enum ConvertError {
          NOT NULL constraint until the row has been sent"
     )]
     NullInRequired,
+    /// An unsigned number does not fit the schema that its smaller values have.
+    #[error(
+        "the unsigned number does not fit in Avro's long; set bigint.unsigned.handling.mode=precise, which \
+         makes the column a decimal"
+    )]
+    ExceedsLong,
     /// The text is not valid UTF-8, which is possible in a SQL_ASCII database.
     #[error("the text is not valid UTF-8 and cannot be encoded as JSON")]
     NotUtf8,
@@ -98,19 +104,22 @@ impl Encoder {
         converter.check(column.schema())?;
         let encoding = match (converter, column.parser()) {
             (
-                Converter::Plain | Converter::String | Converter::SimpleHeader,
+                Converter::Plain | Converter::Payload | Converter::String | Converter::SimpleHeader,
                 ValueParser::Text | ValueParser::Integer,
             ) => Encoding::Text,
             (
-                Converter::Plain | Converter::String | Converter::SimpleHeader,
+                Converter::Plain | Converter::Payload | Converter::String | Converter::SimpleHeader,
                 ValueParser::Unsigned,
             ) => Encoding::Unsigned,
             (
-                Converter::Plain | Converter::String | Converter::SimpleHeader,
+                Converter::Plain | Converter::Payload | Converter::String | Converter::SimpleHeader,
                 ValueParser::Boolean,
             ) => Encoding::Boolean,
             (
-                Converter::Plain | Converter::ByteArray | Converter::BinaryData { .. },
+                Converter::Plain
+                | Converter::Payload
+                | Converter::ByteArray
+                | Converter::BinaryData { .. },
                 ValueParser::Bytes,
             ) => Encoding::Bytes,
             (Converter::SimpleHeader, ValueParser::Bytes) => Encoding::Base64,
@@ -285,9 +294,11 @@ impl ConvertError {
     pub fn class(&self) -> ErrorClass {
         match self {
             Self::OnlyBytes(_) | Self::NotHex | Self::Unchanged => ErrorClass::Fatal,
-            Self::NullInRequired | Self::NotUtf8 | Self::NotBoolean | Self::NotInForm(_) => {
-                ErrorClass::Poison
-            }
+            Self::NullInRequired
+            | Self::ExceedsLong
+            | Self::NotUtf8
+            | Self::NotBoolean
+            | Self::NotInForm(_) => ErrorClass::Poison,
         }
     }
 }

@@ -121,6 +121,7 @@ pub(super) fn push_data(
         (_, Data::Integer(value)) => push_integer(out, *value),
         (_, Data::Float32(value)) => push_float(out, &java_float::format_float(*value)),
         (_, Data::Float64(value)) => push_float(out, &java_float::format_double(*value)),
+        (Kind::Int64, Data::Decimal(value)) => push_decimal(out, value, DecimalFormat::Numeric),
         (_, Data::Decimal(value)) => push_decimal(out, value, style.decimal),
         (_, Data::Text(text)) => push_string(out, text),
         (Kind::String, Data::Json(json)) if style.has_schemas => push_string(out, json),

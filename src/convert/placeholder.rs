@@ -1,6 +1,8 @@
 //! Recognises the values for which a converter writes a description of a Java object.
 
-use super::{Converter, Kind, Schema};
+use num_bigint::BigInt;
+
+use super::{Converter, Data, Decimal, Kind, Schema};
 
 const DECIMAL: &str = "org.apache.kafka.connect.data.Decimal";
 const VARIABLE_SCALE_DECIMAL: &str = "io.debezium.data.VariableScaleDecimal";
@@ -47,9 +49,31 @@ impl Converter {
             Self::Plain | Self::BinaryData { .. } if schema.kind == Kind::Bytes => None,
             Self::Plain | Self::String => Placeholder::of(schema),
             Self::BinaryData { delegate } => delegate.as_ref()?.placeholder(schema),
-            Self::Json { .. } | Self::SimpleHeader | Self::ByteArray => None,
+            Self::Payload | Self::Json { .. } | Self::SimpleHeader | Self::ByteArray => None,
         }
     }
+}
+
+/// Returns whether values of this schema have members or elements, and are not numbers.
+pub(super) fn is_structure(schema: &Schema) -> bool {
+    matches!(
+        schema.kind,
+        Kind::Struct(_) | Kind::Array(_) | Kind::Map(..)
+    ) && !schema.is_named(VARIABLE_SCALE_DECIMAL)
+}
+
+/// Returns the number that the struct of a `numeric` without a declared scale stands for.
+pub(super) fn to_decimal(data: &Data) -> Option<Decimal> {
+    let Data::Struct(fields) = data else {
+        return None;
+    };
+    let [Data::Integer(scale), Data::Bytes(digits)] = fields.as_slice() else {
+        return None;
+    };
+    Some(Decimal {
+        unscaled: BigInt::from_signed_bytes_be(digits),
+        scale: i32::try_from(*scale).ok()?,
+    })
 }
 
 #[cfg(test)]
@@ -65,6 +89,7 @@ mod tests {
         };
         let converters = [
             Converter::Plain,
+            Converter::Payload,
             Converter::String,
             Converter::SimpleHeader,
             delegating,

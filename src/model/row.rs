@@ -116,17 +116,6 @@ impl<'a> Row<'a> {
         self
     }
 
-    /// Substitutes `placeholder` for the values that the server did not send.
-    #[must_use]
-    pub fn with_placeholder(mut self, placeholder: &'a [u8]) -> Self {
-        for value in &mut self.values {
-            if *value == Value::Unchanged {
-                *value = Value::Text(placeholder);
-            }
-        }
-        self
-    }
-
     /// Returns the number of values in the row.
     pub fn len(&self) -> usize {
         self.values.len()

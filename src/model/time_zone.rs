@@ -18,7 +18,7 @@ const LOCAL_CLOCKS: [&str; 9] = [
 ];
 
 /// The zone in which a column's values are written.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Zone {
     Utc,
     /// The zone in which the application's sessions start.

@@ -18,7 +18,7 @@ use std::fmt;
 
 use super::selector::{SelectorSyntaxError, ValueProblem};
 use super::{MessageOptions, Selector, SelectorError};
-use crate::model::{Column, InvalidName, Naming, Relation, Row, Term};
+use crate::model::{Column, ColumnZones, InvalidName, Naming, Relation, Row, Term};
 pub(crate) use reference::{NOW, RANDOM_ID};
 use reference::{Reference, push_json_string};
 pub(crate) use time_format::{TIME_FORMATS, format_time};
@@ -225,6 +225,25 @@ impl Expression {
             form: Form::Parts(parts),
             ..self.clone()
         }
+    }
+
+    /// Makes a [bound](Self::bind) expression convert the local times of these columns to UTC.
+    pub(crate) fn with_zones(mut self, zones: &ColumnZones) -> Self {
+        match &mut self.form {
+            Form::Selected(reference) => reference.set_zone(zones),
+            Form::Parts(parts) => {
+                for part in parts {
+                    match part {
+                        Part::Literal(_) => {}
+                        Part::Text(reference)
+                        | Part::JsonValue(reference)
+                        | Part::JsonContent(reference) => reference.set_zone(zones),
+                    }
+                }
+            }
+            Form::Row | Form::Sql => {}
+        }
+        self
     }
 
     /// Returns the result for a row, or `None` for NULL.

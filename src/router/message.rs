@@ -30,6 +30,8 @@ pub(crate) struct MessageOptions {
     pub(crate) trace: Option<TraceOptions>,
     /// Whether Debezium's trace column causes a warning if it is not read.
     pub(crate) reports_trace_column: bool,
+    /// Whether columns have their true values: NULL instead of a default, and times in UTC.
+    pub(crate) is_own_mapping: bool,
 }
 
 /// The result of an expression, as a column of text that has its option's name.

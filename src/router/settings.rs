@@ -4,7 +4,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use super::{ComputedColumn, MessageKey, MessageOptions, Options, RouteError};
-use crate::model::TopicName;
+use crate::model::{SentTimes, TopicName, ZoneSetting};
 
 /// The settings that select a row's topic, key, value and headers.
 #[derive(Debug, Clone, Default)]
@@ -79,6 +79,25 @@ impl RouterSettings {
     /// Returns whether every event has the same topic, so that there is no route column.
     pub(crate) fn has_fixed_topic(&self) -> bool {
         self.part_columns().route.is_none()
+    }
+
+    /// Returns the columns that are converted to UTC if they hold local times: those of any
+    /// expression, and with outboxd's own mapping also those that are sent whole.
+    pub(crate) fn sent_times(&self, setting: ZoneSetting) -> SentTimes {
+        let mut times = SentTimes::new(setting);
+        for ComputedColumn { expression, .. } in &self.message.computed {
+            times.has_whole_row |= expression.is_whole_row();
+            let columns = expression.selectors().map(|selector| &selector.column);
+            times.columns.extend(columns.cloned());
+        }
+
+        if self.message.is_own_mapping {
+            let parts = [&self.id_column, &self.key_column, &self.payload_column];
+            let placed = self.placements.iter().map(|placement| &placement.column);
+            let columns = placed.chain(parts).chain(&self.timestamp_column);
+            times.columns.extend(columns.cloned());
+        }
+        times
     }
 
     /// Returns the columns for the topic, key, value and selected headers.

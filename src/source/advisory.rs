@@ -8,7 +8,8 @@
 //! transaction with other work, because its error can abort that transaction.
 //!
 //! Every source needs its session settings, the outboxes and their columns, the claims and the
-//! search for other connectors, and the events. The other queries that protect data are:
+//! search for other connectors, the zones of the times that are sent, and the events.
+//! The other queries that protect data are:
 //!
 //! - WAL: the replication settings, the slot, the publication, row security, the stored state, the
 //!   search for gaps, and the snapshot.

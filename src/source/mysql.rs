@@ -9,6 +9,7 @@ mod login;
 pub(crate) mod options;
 mod polling;
 mod queue;
+mod sent_times;
 pub(crate) mod stored_tables;
 pub(crate) mod survey;
 mod tls;

@@ -59,6 +59,8 @@ impl ChangeTable {
             facts,
             modes: &converters.modes,
             version: options.version,
+            is_own_mapping: false,
+            has_schemas: true,
         };
 
         let key = ChangeKey::new(columns, &topic, options, &converters.key)?;

@@ -5,7 +5,7 @@
 
 use super::problem::TableProblem;
 use crate::convert::{Column, Converter, DefaultExpression, Modes};
-use crate::model::{self, ColumnType, DebeziumVersion, Relation, TableFacts};
+use crate::model::{self, ColumnType, DebeziumVersion, Relation, TableFacts, TypeOid};
 use crate::router::{MessageOptions, Plan};
 
 /// The columns of a table at one point in the stream.
@@ -15,6 +15,10 @@ pub(super) struct TableColumns<'t> {
     pub(super) facts: &'t TableFacts,
     pub(super) modes: &'t Modes,
     pub(super) version: DebeziumVersion,
+    /// See [`MessageOptions::is_own_mapping`].
+    pub(super) is_own_mapping: bool,
+    /// Whether a converter shows schemas, with their defaults.
+    pub(super) has_schemas: bool,
 }
 
 impl<'t> TableColumns<'t> {
@@ -43,6 +47,7 @@ impl<'t> TableColumns<'t> {
         let current = self.facts.column(&described.name);
         let not_null = current.is_some_and(|current| current.not_null);
         let default = self.facts.default_values.get(&described.name);
+        let default = default.filter(|_| self.keeps_default(&described.name));
         let default = default.map(String::as_str);
         let variant = self.facts.variants.get(&described.name);
         let column = Column::of_variant((&column_type, variant), not_null, default, self.modes);
@@ -56,7 +61,26 @@ impl<'t> TableColumns<'t> {
             _ => column,
         };
         column.adapt_to(self.version);
-        Ok(column)
+
+        // The zone is that of the current column, which may have had another type.
+        let is_local =
+            matches!(column_type, ColumnType::BuiltIn { oid, .. } if oid == TypeOid::TIMESTAMP);
+        Ok(match self.facts.zones.get(&described.name) {
+            Some(zone) if self.is_own_mapping && is_local => column.in_zone(zone),
+            _ => column,
+        })
+    }
+
+    /// Returns whether a column's default is part of its schema, and so replaces NULL.
+    ///
+    /// outboxd's own mapping keeps it only where there is no NULL to replace, and where removing it
+    /// would change the bytes of every key.
+    fn keeps_default(self, name: &str) -> bool {
+        let is_required = self
+            .facts
+            .column(name)
+            .is_some_and(|column| column.not_null);
+        !self.is_own_mapping || is_required && self.has_schemas
     }
 
     /// Like [`Self::column`], but also fails if the converter's output depends on a detail of a
@@ -133,7 +157,7 @@ impl<'t> TableColumns<'t> {
 
     fn default(self, name: &str) -> Option<DefaultExpression<'t>> {
         Some(DefaultExpression {
-            sql: self.facts.defaults.get(name)?,
+            sql: (self.facts.defaults.get(name)).filter(|_| self.keeps_default(name))?,
             declared_type: &self.facts.column(name)?.column_type,
         })
     }

@@ -60,6 +60,7 @@ impl ComputedColumns {
             properties: properties.collect(),
             expressions: (message.computed.iter())
                 .map(|it| it.expression.bind(used.clone(), &it.name))
+                .map(|expression| expression.with_zones(&facts.zones))
                 .collect(),
         })
     }

@@ -1,14 +1,15 @@
 //! Recognises payloads that are the numbers of PostgreSQL's large objects.
 //!
-//! The content of a large object is not in its row, so neither Debezium nor outboxd sends it.
+//! The content of a large object is not in its row, so it cannot be sent. Debezium sends the number.
 
 use postgres_protocol::escape::escape_identifier;
 
 use super::EventTranslator;
-use super::columns::TableColumns;
 use super::outbox_table::{OutboxTable, column_name};
+use super::problem::TranslationFailure;
 use crate::model::finding::Finding;
 use crate::model::{ColumnType, Relation, Row, TableFacts, TableName, TypeOid, Value, advice};
+use crate::router::MessageOptions;
 
 /// The number of digits of the largest OID.
 const MAX_DIGITS: usize = 10;
@@ -49,7 +50,7 @@ impl LargeObjectColumn {
         matches!(self.type_oid, TypeOid::TEXT | TypeOid::VARCHAR)
     }
 
-    /// Returns the warning for a column that is known to hold such numbers.
+    /// Returns the error for a column that is known to hold such numbers.
     pub(crate) fn finding(&self) -> Finding {
         let column = escape_identifier(&self.name);
         let table = [&self.table.schema, &self.table.name].map(|name| escape_identifier(name));
@@ -63,10 +64,9 @@ impl LargeObjectColumn {
                 "ALTER TABLE {table} ALTER {column} TYPE bytea USING lo_get({column}::oid);"
             ),
         };
-        Finding::warning(
+        Finding::error(
             format!(
-                "Column '{}' of table {} holds the numbers of large objects, so each event's value is such a \
-                 number instead of the content, as in Debezium.",
+                "Column '{}' of table {} holds the numbers of large objects, so its rows lack the events' content.",
                 self.name, self.table
             ),
             advice(format!(
@@ -83,54 +83,88 @@ impl EventTranslator {
         self.settings.has_large_objects = true;
     }
 
-    /// Returns the payload column, if it is sent whole and can hold the number of a large object.
+    /// Returns the payload's column and its index, if it can hold the number of a large object. Of the
+    /// columns from which an expression builds the payload, only one of type `oid` counts.
     pub(crate) fn large_object_column(
         &self,
         relation: &Relation,
         facts: &TableFacts,
-    ) -> Option<LargeObjectColumn> {
-        if self.router.settings().message().value_field().is_some() {
-            return None;
-        }
-        let index = self.router_plan(relation)?.payload_column();
-        let columns = TableColumns {
-            relation,
-            facts,
-            modes: &self.settings.converters.modes,
-            version: self.settings.changes.version,
+    ) -> Option<(usize, LargeObjectColumn)> {
+        let message = self.router.settings().message();
+        let plan = self.router_plan(relation)?;
+        let builder = self.table_builder();
+        let column = |index| {
+            let column_type = builder.columns(relation, facts).column_type(index).ok()?;
+            let name = column_name(relation, index);
+            Some((
+                index,
+                LargeObjectColumn::new(&relation.table, &name, &column_type)?,
+            ))
         };
-        let column_type = columns.column_type(index).ok()?;
-        LargeObjectColumn::new(&relation.table, &column_name(relation, index), &column_type)
+
+        let Some(expression) = message.expression(MessageOptions::VALUE) else {
+            return column(plan.payload_column()).filter(|_| message.value_field().is_none());
+        };
+        let is_input = |name: &str| {
+            expression.is_whole_row() || expression.selectors().any(|input| input.column == name)
+        };
+        let used = (0..relation.columns.len()).filter(|index| plan.uses_column(*index));
+        used.filter_map(column)
+            .find(|(_, column)| column.is_certain() && is_input(&column.name))
     }
 
-    /// Returns the payload column if only its values can show that it refers to large objects.
+    /// Returns the payload's column and its index, if its events must be watched for such numbers.
     pub(super) fn column_to_watch(
         &self,
         relation: &Relation,
         facts: &TableFacts,
-    ) -> Option<LargeObjectColumn> {
+    ) -> Option<(usize, LargeObjectColumn)> {
         let column = self.large_object_column(relation, facts);
-        column.filter(|column| self.settings.has_large_objects && column.is_text())
+        column.filter(|(_, column)| {
+            column.is_certain() || self.settings.has_large_objects && column.is_text()
+        })
     }
 }
 
 impl OutboxTable {
-    /// Returns the payload column if this row has the table's first numeric payload, and the server
-    /// could have assigned that number to a large object.
+    /// Returns a text column if this row has the table's first numeric payload, and the server could
+    /// have assigned that number to a large object. The events are watched because the table may be
+    /// empty whenever it is inspected.
     ///
-    /// The events are watched because the table may be empty whenever it is inspected.
-    pub(super) fn watch_payload(&mut self, row: &Row<'_>) -> Option<LargeObjectColumn> {
-        self.watched_payload.as_ref()?;
-        let Value::Text(text) = row.get(self.plan.payload_column())? else {
-            return None;
+    /// # Errors
+    /// Fails if the payload is certain to be such a number. A log keeps those rows after their column
+    /// has been converted.
+    pub(super) fn watch_payload(
+        &mut self,
+        row: &Row<'_>,
+    ) -> Result<Option<LargeObjectColumn>, TranslationFailure> {
+        let Some((index, column)) = &self.watched_payload else {
+            return Ok(None);
         };
-        if text.len() > MAX_DIGITS {
-            return None;
+        let Some(Value::Text(text)) = row.get(*index) else {
+            return Ok(None);
+        };
+        if column.is_certain() {
+            return Err(TranslationFailure::Transform(format!(
+                "column '{}' has the number of a large object instead of the event's content; convert the column \
+                 with the SQL that `outboxd check` prints, skip this event, and send its row with `outboxd replay`",
+                column.name
+            )));
         }
-        let number = std::str::from_utf8(text).ok()?.parse().ok()?;
-        let column = self.watched_payload.take();
-        column.filter(|_| TypeOid(number).is_user_defined())
+
+        let Some(number) = parse_oid(text) else {
+            return Ok(None);
+        };
+        let column = self.watched_payload.take().map(|(_, column)| column);
+        Ok(column.filter(|_| number.is_user_defined()))
     }
+}
+
+fn parse_oid(text: &[u8]) -> Option<TypeOid> {
+    if text.len() > MAX_DIGITS {
+        return None;
+    }
+    std::str::from_utf8(text).ok()?.parse().ok().map(TypeOid)
 }
 
 pub(super) fn warn_about_number(column: &LargeObjectColumn) {

@@ -34,8 +34,9 @@ pub(crate) struct OutboxTable {
     pub(super) path: RowPath,
     /// The table's description, if it was registered without the catalog's metadata.
     pub(super) without_facts: Option<Relation>,
-    /// The payload column, until a payload shows whether it may refer to large objects.
-    pub(super) watched_payload: Option<LargeObjectColumn>,
+    /// The payload's column and its index, if it refers to large objects, or until a payload shows
+    /// whether it may.
+    pub(super) watched_payload: Option<(usize, LargeObjectColumn)>,
 }
 
 /// The way from a table's rows to their records.
@@ -297,11 +298,20 @@ impl OutboxTableBuilder<'_> {
         relation: &'t Relation,
         facts: &'t TableFacts,
     ) -> TableColumns<'t> {
+        let convert::Options {
+            key,
+            value,
+            header,
+            modes,
+        } = self.converters;
         TableColumns {
             relation,
             facts,
-            modes: &self.converters.modes,
+            modes,
             version: self.changes.version,
+            is_own_mapping: self.router.settings().message().is_own_mapping,
+            has_schemas: self.avro.is_enabled()
+                || [key, value, header].into_iter().any(Converter::has_schemas),
         }
     }
 

@@ -66,7 +66,8 @@ impl PartWriter {
             avro.set_recurring_data(schema, data, &mut prepared.avro)?;
             return Ok(Piece::Null);
         }
-        let Some(json) = &prepared.json else {
+        // Not every converter that writes a struct as JSON also writes its absence as JSON.
+        let Some(json) = prepared.json.as_ref().filter(|_| !data.is_null()) else {
             return Ok(write(&self.converter, (&**schema, data), arena)?);
         };
 

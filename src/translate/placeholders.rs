@@ -1,11 +1,13 @@
-//! Warns about the parts of a record that would hold a placeholder instead of the event's data.
+//! Reports the parts of a record that would hold a placeholder instead of the event's data.
+//!
+//! An event's payload never does: see [`Converter::Payload`] and `large_objects` (rule R20).
 
-use super::columns::TableColumns;
 use super::outbox_table::column_name;
 use super::pipeline::undecided_router;
+use super::unrouted::change_converters;
 use super::{EventRow, EventTranslator, Position};
 use crate::convert::{
-    BYTE_ARRAY_CONVERTER, Converter, JSON_CONVERTER, Kind, Placeholder, Role,
+    self, BYTE_ARRAY_CONVERTER, Converter, JSON_CONVERTER, Kind, Placeholder, Role,
     SIMPLE_HEADER_CONVERTER, Schema,
 };
 use crate::model::finding::Finding;
@@ -13,8 +15,8 @@ use crate::model::{KeySource, Relation, TableFacts, Value, advice};
 use crate::router::{ConnectRecord, TransformChain};
 
 impl EventTranslator {
-    /// Returns a warning for each key, value or header whose type shows that it is a placeholder.
-    /// The bytes stay as they are, because they equal Debezium's.
+    /// Returns a warning for each key or header whose type shows that it is a placeholder, and an error
+    /// for a payload of type `oid`. Those keys and headers stay as they are, because they equal Debezium's.
     pub(crate) fn check_placeholders(
         &self,
         relation: &Relation,
@@ -26,35 +28,18 @@ impl EventTranslator {
         let Some(plan) = self.router_plan(relation) else {
             return Vec::new();
         };
-        let columns = TableColumns {
-            relation,
-            facts,
-            modes: &self.settings.converters.modes,
-            version: self.settings.changes.version,
-        };
+
+        let builder = self.table_builder();
+        let columns = builder.columns(relation, facts);
         let options = self.router.settings();
         let schema = |index| Some(columns.column(index).ok()?.schema().clone());
-        let payload = match options.message().value_field() {
-            Some(_) => Some(Schema::text()),
-            None => schema(plan.payload_column()),
-        };
-        let value = payload.map(|payload| {
-            let is_expanded = self.settings.expansion.is_some() && payload.kind == Kind::String;
-            match is_expanded || options.has_envelope() {
-                true => Schema::required(Kind::Struct([].into())),
-                false => payload,
-            }
-        });
         let has_key_column = options.message().key_source() == KeySource::Column;
         let key = schema(plan.key_column()).filter(|_| has_key_column);
         let headers = plan.headers().iter();
         let headers = headers.map(|header| (Role::Header, header.column, schema(header.column)));
-        let parts = [
-            (Role::Key, plan.key_column(), key),
-            (Role::Value, plan.payload_column(), value),
-        ];
-        let warnings = parts.into_iter().chain(headers).filter_map(|(role, index, schema)| {
-            let (part, converter) = self.converter(role);
+        let parts = std::iter::once((Role::Key, plan.key_column(), key));
+        let warnings = parts.chain(headers).filter_map(|(role, index, schema)| {
+            let (part, converter) = select_converter(&self.settings.converters, role);
             let placeholder = converter.placeholder(&schema?)?;
             Some(Finding::warning(
                 format!(
@@ -67,10 +52,11 @@ impl EventTranslator {
                 advice(describe_fix(role, part, placeholder)),
             ))
         });
+
         let large_object = self.large_object_column(relation, facts);
-        let large_object = large_object.filter(|column| column.is_certain());
+        let large_object = large_object.filter(|(_, column)| column.is_certain());
         warnings
-            .chain(large_object.map(|column| column.finding()))
+            .chain(large_object.map(|(_, column)| column.finding()))
             .collect()
     }
 
@@ -85,8 +71,9 @@ impl EventTranslator {
         };
 
         let table = &relation.table;
+        let converters = change_converters(&self.settings.converters);
         let check = |role, schema: &Schema| {
-            let (part, converter) = self.converter(role);
+            let (part, converter) = select_converter(&converters, role);
             if let Err(error) = converter.check(schema) {
                 return Some(Finding::error(
                     format!("The {part}s of table {table} cannot be sent: {error}."),
@@ -129,15 +116,14 @@ impl EventTranslator {
         let result = chain.apply(&mut record, |_| Err(undecided_router()));
         result.ok().flatten().map(|_| record)
     }
+}
 
-    /// Returns the name of a part of the record, and its converter.
-    fn converter(&self, role: Role) -> (&'static str, &Converter) {
-        let converters = &self.settings.converters;
-        match role {
-            Role::Key => ("key", &converters.key),
-            Role::Value => ("value", &converters.value),
-            Role::Header => ("header", &converters.header),
-        }
+/// Returns the name of a part of the record, and its converter.
+fn select_converter(converters: &convert::Options, role: Role) -> (&'static str, &Converter) {
+    match role {
+        Role::Key => ("key", &converters.key),
+        Role::Value => ("value", &converters.value),
+        Role::Header => ("header", &converters.header),
     }
 }
 

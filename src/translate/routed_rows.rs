@@ -186,7 +186,7 @@ impl TypedColumn {
             is_binary: is_computed && converter.check(column.schema()).is_err(),
             accepts_any_text: matches!(
                 converter,
-                Converter::Plain | Converter::String | Converter::SimpleHeader
+                Converter::Plain | Converter::Payload | Converter::String | Converter::SimpleHeader
             ),
             column,
         }

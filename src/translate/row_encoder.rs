@@ -36,8 +36,11 @@ impl RowEncoder<'_> {
         computed_text: &'a mut Vec<u8>,
         document: &'a mut Vec<u8>,
     ) -> Result<Option<EncodedRecord<'a>>, TranslationFailure> {
-        if let Some(column) = table.watch_payload(&event.row) {
+        if let Some(column) = table.watch_payload(&event.row)? {
             warn_about_number(&column);
+        }
+        if event.old_row.is_some() {
+            check_update(&table.plan, &event.row)?;
         }
 
         match &table.computed {
@@ -102,6 +105,19 @@ impl RowEncoder<'_> {
         }
         Ok(())
     }
+}
+
+/// Fails if an update's event needs a TOASTed value, for which Debezium would send a placeholder.
+fn check_update(plan: &Plan, row: &Row<'_>) -> Result<(), TranslationFailure> {
+    let is_missing = |index| row.get(index) == Some(Value::Unchanged) && plan.uses_column(index);
+    if !(0..row.len()).any(is_missing) {
+        return Ok(());
+    }
+
+    let message = "an update has changed the row's key, which makes it a new event, but the WAL lacks a large \
+        value that the update left unchanged; skip this event, and if consumers need the row under its new \
+        key, send it with `outboxd replay`";
+    Err(TranslationFailure::Transform(message.to_owned()))
 }
 
 /// Fails if the source could not supply a value that the record needs.

@@ -13,7 +13,7 @@ use super::problem::{TableProblem, TranslateError};
 use super::unrouted::UnroutedTable;
 use super::{Event, EventRow, EventTranslator};
 use crate::model::{
-    LaterColumns, Relation, RelationId, TableFacts, TableKind, TableName, TypeName, TypeNames,
+    Column, LaterColumns, Relation, RelationId, TableFacts, TableKind, TableName, TypeName, TypeNames,
     TypeOid,
 };
 use crate::router::Plan;
@@ -96,10 +96,13 @@ impl EventTranslator {
         let converters = &self.settings.converters;
         let converters = [&converters.key, &converters.value, &converters.header];
         let mut columns = relation.columns.iter();
+        let times = &self.settings.selection.sent_times;
+        let is_sent_time =
+            |column: &Column| column.type_oid == TypeOid::TIMESTAMP && times.includes(&column.name);
         let is_needed = converters
             .iter()
             .any(|converter| converter.needs_column_metadata())
-            || columns.any(|column| column.type_oid.is_user_defined())
+            || columns.any(|column| column.type_oid.is_user_defined() || is_sent_time(column))
             || self.tables.with_facts.contains(&relation.id)
             || self.is_unrouted(relation)
             || self

@@ -8,6 +8,7 @@ use super::position::Position;
 use super::problem::{TableProblem, TranslationFailure};
 use super::record::EncodedRecord;
 use super::row_encoder::RowEncoder;
+use crate::convert::{self, Converter};
 use crate::model::key_id::IdColumns;
 use crate::model::{Relation, TableFacts, TableName};
 use crate::router::TransformChain;
@@ -32,7 +33,10 @@ impl UnroutedTable {
             name: relation.table.clone(),
             id: IdColumns::new(relation, changes.primary_key()),
             changes,
-            pipeline: Pipeline::new(TransformChain::clone(builder.chain), builder.converters),
+            pipeline: Pipeline::new(
+                TransformChain::clone(builder.chain),
+                &change_converters(builder.converters),
+            ),
         })
     }
 
@@ -56,5 +60,14 @@ impl UnroutedTable {
         };
         let avro = &mut encoder.state.avro;
         self.pipeline.convert(record, avro, encoder.arena).map(Some)
+    }
+}
+
+/// Returns the converters for change records. A change is not a payload, so its struct keeps
+/// Debezium's text. A binary column that the transforms make the whole value is one, and keeps its bytes.
+pub(super) fn change_converters(converters: &convert::Options) -> convert::Options {
+    convert::Options {
+        value: converters.value.with_text_converter(Converter::Plain),
+        ..converters.clone()
     }
 }

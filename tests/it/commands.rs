@@ -25,3 +25,4 @@ pub(crate) mod skip;
 mod status;
 pub mod teardown;
 mod terminal;
+mod true_values;

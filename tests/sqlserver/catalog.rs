@@ -22,6 +22,10 @@ const COUNT_TRIGGERS: &str =
 const SELECT_STORAGE: &str = "SELECT SUM(a.used_pages), MAX(p.partition_number) FROM sys.partitions AS p JOIN sys.allocation_units AS a ON a.container_id = p.partition_id WHERE p.object_id = OBJECT_ID(@P1) AND p.index_id IN (0, 1)";
 const SELECT_CLOCK: &str = "SELECT DATEDIFF_BIG(second, '19700101', SYSUTCDATETIME()), DATEPART(TZOFFSET, SYSDATETIMEOFFSET())";
 const SELECT_TIME_ZONE: &str = "SELECT CURRENT_TIMEZONE()";
+const SELECT_TIME_ZONE_ID: &str = "SELECT CURRENT_TIMEZONE_ID()";
+const SELECT_OFFSETS: &str = "SELECT DATEPART(TZOFFSET, DATEADD(minute, minutes, CONVERT(datetime2, '19700101')) AT TIME ZONE @P1) FROM (VALUES ";
+/// The name of the server's zone, which has a fixed offset and is the only one that the mock knows.
+const TIME_ZONE_ID: &str = "Mock Standard Time";
 const SELECT_LOCK_SETTINGS: &str = "SELECT (SELECT is_read_committed_snapshot_on FROM sys.databases WHERE name = DB_NAME()), (SELECT lock_escalation_desc FROM sys.tables WHERE object_id = OBJECT_ID(@P1)), (SELECT COUNT(*) FROM sys.indexes WHERE object_id = OBJECT_ID(@P1) AND type IN (0, 1, 2) AND allow_row_locks = 0)";
 
 fn text(text: &str) -> Value {
@@ -201,6 +205,12 @@ pub fn execute(state: &DatabaseState, sql: &str, values: &[Value]) -> StatementR
             DataType::Text,
             text("(UTC) Coordinated Universal Time"),
         )]),
+        SELECT_TIME_ZONE_ID => single_row(vec![(DataType::Text, text(TIME_ZONE_ID))]),
+        _ if sql.starts_with(SELECT_OFFSETS) && values == [text(TIME_ZONE_ID)] => {
+            let times = sql.split("), (");
+            let rows = times.map(|_| vec![number(state.utc_offset)]);
+            vec![ResultSet::from_rows(rows.collect())]
+        }
         SELECT_LOCK_SETTINGS => single_row(vec![
             (DataType::Flag, Value::Flag(true)),
             (DataType::Text, text("TABLE")),

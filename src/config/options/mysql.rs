@@ -78,8 +78,8 @@ pub(super) const ROWS: &[OptionRow] = &[
     connector("min.row.count.to.stream.results", "1000", BINLOG, Better("a snapshot never holds a whole table in memory"), "Size from which a snapshot streams a table's rows."),
 
     // Value representation.
-    connector("bigint.unsigned.handling.mode", "long", MYSQL, Honoured, "Representation of BIGINT UNSIGNED values: long, in which values from 2^63 are negative, or precise."),
-    connector("enable.time.adjuster", "true", MYSQL, Honoured, "Whether years below 100 are moved into the range 1970 to 2069."),
+    connector("bigint.unsigned.handling.mode", "long", MYSQL, Honoured, "Representation of BIGINT UNSIGNED values: long, in which values from 2^63 are negative, or precise. If it is not set, outboxd's own mapping sends the number as it is."),
+    connector("enable.time.adjuster", "true", MYSQL, Honoured, "Whether years below 100 are moved into the range 1970 to 2069. Polling and outboxd's own mapping move them only if this is set."),
 
     outboxd_option("outboxd.binlog.column.names", "", BINLOG, Honoured, "The columns that an outbox had in one transaction, if migrations have made them unknown. The error message gives the value to complete. It applies to that transaction only. Separate several entries with semicolons."),
 ];

@@ -15,7 +15,10 @@ pub(super) fn options(
     polling: Option<&Polling>,
 ) -> MappingOptions {
     let Some(polling) = polling else {
-        return MappingOptions::default();
+        return MappingOptions {
+            time_zone: time_zone(reader, database),
+            ..MappingOptions::default()
+        };
     };
     let order_by = column_list(reader, MappingOptions::ORDER_BY);
     if !order_by.is_empty() && polling.queue.columns.order.is_some() {

@@ -68,6 +68,7 @@ pub(super) fn options(
         headers,
         naming,
         id: id?,
+        is_own_mapping: is_own_mapping(reader),
         ..message
     };
     is_valid.then_some(message)

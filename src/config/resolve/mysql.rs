@@ -14,9 +14,10 @@ pub(super) use binlog::binlog;
 pub(crate) use url::MySqlUrl;
 
 use super::{ConfigReader, source};
+use crate::config::own_mapping::is_own_mapping;
 use crate::config::reload::ReloadableConfig;
 use crate::model::{HostPort, Renewal, TableSelection};
-use crate::source::mysql::options::{MySqlOptions, MySqlTlsOptions};
+use crate::source::mysql::options::{MySqlOptions, MySqlTlsOptions, UnsignedMode};
 
 const DATABASES: &str = "database.include.list";
 const QUERY_TIMEOUT: &str = "database.query.timeout.ms";
@@ -44,14 +45,26 @@ pub(super) fn options(reader: &mut ConfigReader<'_>, is_polled: bool) -> Option<
         true => timeout(reader, QUERY_TIMEOUT),
         false => Some(DEFAULT_QUERY_TIMEOUT),
     };
-    let has_precise_unsigned = reader.choice(
-        "bigint.unsigned.handling.mode",
-        &[("long", Ok(false)), ("precise", Ok(true))],
-    );
+
+    // Debezium's changes to values are defaults only where outboxd can have replaced it.
+    const UNSIGNED: &str = "bigint.unsigned.handling.mode";
     const ADJUSTER: &str = "enable.time.adjuster";
-    // Polling replaces no connector, so it changes years only on request.
-    let adjusts_years = reader.boolean(ADJUSTER);
-    let adjusts_years = adjusts_years.map(|it| it && (!is_polled || reader.is_set(ADJUSTER)));
+    let is_own = is_own_mapping(reader);
+    let modes = [
+        ("long", Ok(UnsignedMode::Wrapped)),
+        ("precise", Ok(UnsignedMode::Decimal)),
+    ];
+    let unsigned = if is_own && !reader.is_set(UNSIGNED) {
+        Some(UnsignedMode::Unchanged)
+    } else {
+        reader.choice(UNSIGNED, &modes)
+    };
+    let adjusts_years = if (is_own || is_polled) && !reader.is_set(ADJUSTER) {
+        Some(false)
+    } else {
+        reader.boolean(ADJUSTER)
+    };
+
     let (login, tables) = (login?, tables?.on_mysql());
     let snapshot = ReloadableConfig::new(reader.raw(), |key| {
         key.starts_with("database.") || key.starts_with("outboxd.database.")
@@ -69,7 +82,7 @@ pub(super) fn options(reader: &mut ConfigReader<'_>, is_polled: bool) -> Option<
         query_timeout: query_timeout?,
         database: listed_database(reader, &tables).or(login.database),
         tables,
-        has_precise_unsigned: has_precise_unsigned?,
+        unsigned: unsigned?,
         adjusts_years: adjusts_years?,
     })
 }

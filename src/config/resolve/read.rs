@@ -3,7 +3,9 @@
 use super::{ConfigReader, cleanup, cosmos, documents, mapping, mysql, polling, source, sqlserver};
 use crate::config::source::{ConnectorSettings, DatabaseOptions};
 use crate::config::{BinlogSettings, Connector, Settings, WalSettings};
-use crate::model::{ConnectorClass, DatabaseKind, SourceKind, TableSelection, TopicName};
+use crate::model::{
+    ConnectorClass, DatabaseKind, SourceKind, TableSelection, TopicName, ZoneSetting,
+};
 use crate::router;
 use crate::source::poll::Mapped;
 
@@ -120,12 +122,21 @@ impl Connector<()> {
         }
     }
 
-    /// Tells the source what the router needs from it: a document's properties, or computed values.
+    /// Tells the source what the router needs from it: time zones, a document's properties, or
+    /// computed values.
     pub(super) fn set_router_columns(
         &mut self,
         reader: &mut ConfigReader<'_>,
         router: &router::RouterSettings,
     ) {
+        let setting = match self {
+            Self::Postgres(config) => config.source.mapping.time_zone.clone(),
+            Self::SqlServer(config) => config.source.mapping.time_zone.clone(),
+            Self::MySql(config) => config.source.mapping.time_zone.clone(),
+            Self::Cosmos(_) => ZoneSetting::default(),
+        };
+        self.tables_mut().sent_times = router.sent_times(setting);
+
         let mapping = match self {
             Self::Postgres(config) if config.polling.is_some() => Some(&mut config.source.mapping),
             Self::SqlServer(config) if config.polling.is_some() => Some(&mut config.source.mapping),

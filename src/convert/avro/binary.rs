@@ -121,6 +121,7 @@ impl Layout {
             }
             (_, Data::Text(text) | Data::Json(text)) => push_bytes(out, text.as_bytes()),
             (_, Data::Bytes(bytes)) => self.push_bytes(out, bytes),
+            (Kind::Int64, Data::Decimal(_)) => return Err(ConvertError::ExceedsLong.into()),
             (_, Data::Decimal(value)) => self.push_bytes(out, &value.unscaled.to_signed_bytes_be()),
             (Kind::Array(element), Data::Array(items)) => {
                 push_block_count(out, items.len());

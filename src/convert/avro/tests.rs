@@ -57,3 +57,13 @@ fn expand(
     let mut encoder = expanding_encoder(Expansion::default(), options);
     encode(&mut encoder, Some(json)).map(Option::unwrap)
 }
+
+#[test]
+fn unsigned_number_beyond_a_long_is_rejected() {
+    let long = crate::model::ColumnType::from_oid(crate::model::TypeOid::INT8, -1);
+    let column = Column::new(&long, true, None, &Default::default()).unwrap();
+    let encoder = ColumnEncoder::new(&column, &options(Flavour::Confluent, &[])).unwrap();
+
+    let result = encoder.encode(Value::Text(b"9223372036854775808"), &mut Vec::new());
+    assert!(result.unwrap_err().to_string().contains("mode=precise"));
+}

@@ -241,6 +241,18 @@ fn bytea_is_encoded_as_raw_bytes_or_base64() {
 }
 
 #[test]
+fn unsigned_number_beyond_a_long_keeps_its_digits() {
+    const NUMBER: &str = "18446744073709551001";
+    let column = column(TypeOid::INT8, true);
+    let data = column.read(NUMBER.as_bytes()).unwrap();
+    for converter in [Converter::Plain, Converter::SimpleHeader, JSON] {
+        let converted = converter.bytes(column.schema(), &data).unwrap();
+        assert_eq!(converted.as_deref(), Some(NUMBER.as_bytes()));
+        assert_eq!(encode_text(converter, TypeOid::INT8, true, NUMBER), NUMBER);
+    }
+}
+
+#[test]
 fn malformed_values_are_rejected() {
     let error = |converter, type_oid, value| {
         encode_value(&encoder(converter, type_oid, false), value).unwrap_err()

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::LaterColumns;
-use crate::model::{ColumnType, ComputedValue, TypeOid};
+use crate::model::{ColumnType, ColumnZones, ComputedValue, TypeOid};
 
 /// Table metadata that is available from the catalog but not from the stream (rule R6).
 ///
@@ -34,6 +34,8 @@ pub struct TableFacts {
     pub(crate) computed: Vec<ComputedValue>,
     /// The columns that are not converted as their PostgreSQL type is, by name.
     pub(crate) variants: HashMap<String, TypeVariant>,
+    /// The columns whose local times outboxd's own mapping converts to UTC.
+    pub(crate) zones: ColumnZones,
 }
 
 /// How another database's type differs from the PostgreSQL type whose text format it shares.
@@ -128,11 +130,24 @@ impl TableFacts {
         self.columns.get(name)
     }
 
+    /// Returns the names of the timestamp columns that store no time zone.
+    pub(crate) fn local_time_columns(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        for (name, column) in &self.columns {
+            if matches!(column.column_type, ColumnType::BuiltIn { oid, .. } if oid == TypeOid::TIMESTAMP)
+            {
+                names.push(name.clone());
+            }
+        }
+        names
+    }
+
     /// Returns whether both give their columns the same schemas.
     pub(crate) fn has_same_schemas(&self, other: &Self) -> bool {
         self.columns == other.columns
             && self.default_values == other.default_values
             && self.variants == other.variants
+            && self.zones == other.zones
     }
 
     pub(crate) fn is_empty(&self) -> bool {

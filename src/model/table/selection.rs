@@ -6,8 +6,8 @@ use std::sync::{Arc, LazyLock};
 use fancy_regex::Regex;
 
 use crate::model::{
-    CarriedSettings, MatchError, Operations, PatternList, SourceTopics, TableFilter, TableName,
-    UnmatchedEntry, UnroutedTables, WorkTable,
+    CarriedSettings, MatchError, Operations, PatternList, SentTimes, SourceTopics, TableFilter,
+    TableName, UnmatchedEntry, UnroutedTables, WorkTable,
 };
 
 /// The rules that determine which tables are outboxes.
@@ -32,6 +32,8 @@ pub struct TableSelection {
     signal_table: Option<TableRef>,
     pub(crate) carried: Arc<CarriedSettings>,
     source_topics: SourceTopics,
+    /// The columns whose time zones a source must read with the facts about a table.
+    pub(crate) sent_times: SentTimes,
     /// The SQL Server security policies that are declared not to restrict the connector's user.
     trusted_policies: Vec<String>,
     recognize_work_table: fn(&TableName) -> Option<WorkTable>,
@@ -128,6 +130,7 @@ impl TableSelection {
             signal_table: None,
             carried: Arc::default(),
             source_topics: SourceTopics::default(),
+            sent_times: SentTimes::default(),
             trusted_policies: Vec::new(),
             recognize_work_table: WorkTable::recognize,
         }

@@ -9,7 +9,7 @@ use crate::relay::error::Failure;
 use crate::relay::event::translation::translator;
 use crate::source::postgres::{Backend, Database, Sampler};
 
-/// Returns a warning for each outbox with such rows. A column of type `oid` needs no search, and is
+/// Returns an error for each outbox with such rows. A column of type `oid` needs no search, and is
 /// reported with the table's other columns.
 pub(crate) async fn check_large_objects(config: &PostgresSettings) -> Vec<Finding> {
     let result = search_outboxes(config).await;
@@ -31,7 +31,7 @@ async fn search_outboxes(config: &PostgresSettings) -> Result<Vec<Finding>, Fail
             continue;
         }
         let column = translator.large_object_column(&outbox.relation(), &outbox.facts);
-        let Some(column) = column.filter(|column| !column.is_certain()) else {
+        let Some((_, column)) = column.filter(|(_, column)| !column.is_certain()) else {
             continue;
         };
         let (name, is_partitioned) = (&outbox.table.name, outbox.table.partitioned);

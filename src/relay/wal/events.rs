@@ -6,9 +6,6 @@ use crate::relay::error::Failure;
 use crate::source::postgres::pgoutput::{Message, OldRow};
 use crate::translate::{ChangePart, Event, EventMessage, EventRow, EventTranslator};
 
-/// The placeholder for an unchanged TOASTed value (`unavailable.value.placeholder`).
-const UNAVAILABLE_VALUE: &[u8] = b"__debezium_unavailable_value";
-
 /// Returns the records that a row message can have. They depend on the message alone, so that a
 /// position within it means the same under every configuration.
 pub(super) const fn parts(message: &Message<'_>) -> &'static [ChangePart] {
@@ -103,7 +100,6 @@ pub(super) fn event_from_message<'m>(
             };
 
             let new = new.with_values_from(&before);
-            let new = new.with_placeholder(UNAVAILABLE_VALUE);
             let update = EventRow::updated(relation, Some(before), new);
             if translator.keeps_key(&update) {
                 return None;

@@ -1,6 +1,7 @@
 //! References to a column or a field, and the filters that change its value.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::alphabet;
@@ -12,7 +13,10 @@ use super::ExpressionError;
 use super::syntax::StringScanner;
 use super::time_format::{self, TimeFormat};
 use crate::model::binary_uuid::UuidOrder;
-use crate::model::{Column, JsonError, JsonPath, LetterCase, Row, Term, TypeOid, Value, bytea};
+use crate::model::{
+    Column, ColumnZones, JsonError, JsonPath, LetterCase, Row, Term, TypeOid, Value, ZoneOffsets,
+    bytea,
+};
 use crate::router::Selector;
 use crate::router::selector::ValueProblem;
 
@@ -30,6 +34,8 @@ pub(crate) const RANDOM_ID: &str = "uuid()";
 pub(super) struct Reference {
     pub(super) selector: Selector,
     filters: Vec<Filter>,
+    /// The zone from which the column's times are converted to UTC.
+    zone: Option<Arc<ZoneOffsets>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,7 +93,11 @@ impl Reference {
             };
             filters.push(filter);
         }
-        Ok(Self { selector, filters })
+        Ok(Self {
+            selector,
+            filters,
+            zone: None,
+        })
     }
 
     /// Refers to a column with any name.
@@ -95,6 +105,14 @@ impl Reference {
         Self {
             selector: Selector::column(option, name),
             filters: Vec::new(),
+            zone: None,
+        }
+    }
+
+    /// Takes the column's zone, unless the time is written as a local one.
+    pub(super) fn set_zone(&mut self, zones: &ColumnZones) {
+        if !matches!(self.filters.first(), Some(Filter::Time(format)) if format.is_local()) {
+            self.zone = zones.get(&self.selector.column).cloned();
         }
     }
 
@@ -163,6 +181,12 @@ impl Reference {
             Some(Value::Null) => return Ok(None),
             Some(Value::Unchanged) | None => return Err(ValueProblem::Unavailable),
         };
+        if let Some(zone) = &self.zone
+            && column.type_oid == TypeOid::TIMESTAMP
+            && let Some(utc) = zone.to_utc(utf8(text)?)
+        {
+            return Ok(Some(Datum::Time(utc.into_bytes().into())));
+        }
         if !self.selector.is_field() {
             return Datum::of_column(column.type_oid, text).map(Some);
         }

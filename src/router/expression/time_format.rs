@@ -89,6 +89,15 @@ impl TimeFormat {
         matches!(self.style, Style::Number(_) | Style::Decimal | Style::Array)
     }
 
+    /// Returns whether the result is a reading of a clock, and does not claim to be an instant.
+    pub(super) fn is_local(self) -> bool {
+        match self.style {
+            Style::Fixed(_) | Style::Groups(_) => self.zone.is_empty(),
+            Style::Array => true,
+            Style::Number(_) | Style::Decimal => false,
+        }
+    }
+
     /// Writes a time that is in PostgreSQL's text format or in that of RFC 3339.
     pub(super) fn render(self, text: &str) -> Option<String> {
         let text = text.replacen('T', " ", 1).replace('Z', "+00");

@@ -29,8 +29,7 @@ pub(crate) struct MySqlOptions {
     pub(crate) database: Option<String>,
     /// The selection of outbox tables (`database.include.list`, `table.include.list`, etc.).
     pub(crate) tables: TableSelection,
-    /// Whether BIGINT UNSIGNED is a decimal instead of a long (`bigint.unsigned.handling.mode`).
-    pub(crate) has_precise_unsigned: bool,
+    pub(crate) unsigned: UnsignedMode,
     /// Whether years below 100 are moved into 1970 to 2069 (`enable.time.adjuster`).
     pub(crate) adjusts_years: bool,
 }
@@ -45,6 +44,16 @@ impl MySqlOptions {
             None => format!("the server at {}", self.host),
         }
     }
+}
+
+/// The representation of BIGINT UNSIGNED (`bigint.unsigned.handling.mode`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum UnsignedMode {
+    /// The number as it is, with the schema of a long.
+    Unchanged,
+    /// A long, which is negative from 2^63.
+    Wrapped,
+    Decimal,
 }
 
 /// The certificates and checks for TLS.
@@ -88,7 +97,7 @@ impl MySqlOptions {
             query_timeout: Duration::from_secs(60),
             database: Some("app".to_owned()),
             tables: TableSelection::new(tables),
-            has_precise_unsigned: false,
+            unsigned: UnsignedMode::Wrapped,
             adjusts_years: true,
         }
     }

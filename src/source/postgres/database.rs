@@ -39,7 +39,7 @@ use super::settings::{FAST_KEEPALIVE, NO_TIMEOUTS, POLLING, SQL_SESSION, TEXT_FO
 use super::stream::is_missing_publication;
 use super::version::require_supported_version;
 use super::{APPLICATION_NAME, Server, SourceError, SourceOptions};
-use crate::model::{ErrorClass, TableName};
+use crate::model::{ErrorClass, SentTimes, TableName};
 use crate::source::advisory::Advisory;
 use crate::source::table::{CapturedTable, Table};
 use shared_backend::SharedBackend;
@@ -62,6 +62,8 @@ pub struct Database {
     guard: Mutex<String>,
     /// The time after which the client gives up a request and closes the connection.
     response_timeout: Mutex<Option<Duration>>,
+    /// The columns whose time zones are read with a table's facts.
+    pub(super) sent_times: SentTimes,
     /// The connection task. Exits when the client is dropped or the server closes the session.
     pub(super) session: JoinHandle<Result<(), tokio_postgres::Error>>,
 }
@@ -229,6 +231,7 @@ impl Database {
             prepared: Mutex::default(),
             guard: Mutex::default(),
             response_timeout: Mutex::default(),
+            sent_times: options.tables.sent_times.clone(),
             session: tokio::spawn(session),
         };
 

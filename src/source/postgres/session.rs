@@ -22,6 +22,7 @@
 //! - `tables` lists tables and counts their rows, and `catalog` reads their columns and types.
 //! - `visibility` waits until it shows a streamed change, and `lineage` follows renamed tables.
 //! - `survey` and `time_zone` describe a table for `outboxd init`.
+//! - `sent_times` reads the zones of the times that records have.
 //!
 //! Gaps:
 //!
@@ -64,6 +65,7 @@ pub(super) mod row_order;
 pub(super) mod row_security;
 pub(super) mod rows;
 pub(super) mod sampling;
+mod sent_times;
 pub(super) mod slot;
 pub(super) mod slot_conversion;
 pub(super) mod slot_owner;

@@ -47,7 +47,7 @@ use tiberius::ToSql;
 use self::commit_time::EntryTime;
 use super::queue::{TableUses, describe_change_table};
 use super::{Session, SqlServerError, SqlServerOptions, quoted, row_to_text, select_expression};
-use crate::model::{CaptureView, Column, Relation, RelationId, TableName};
+use crate::model::{CaptureView, Column, Relation, RelationId, SentTimes, TableName};
 use crate::source::table::{OrderedBatch, OutboxFacts, StoredRow};
 
 /// A connection for reading the change tables of a database.
@@ -56,6 +56,7 @@ pub struct ChangeLog {
     /// The name of the current database.
     name: String,
     table_uses: TableUses,
+    sent_times: SentTimes,
 }
 
 /// A capture instance: a change table and its source table.
@@ -201,6 +202,7 @@ impl ChangeLog {
             session: Session::connect_to_source(options).await?,
             name: options.database.clone(),
             table_uses: TableUses::new(&options.tables),
+            sent_times: options.tables.sent_times.clone(),
         })
     }
 
@@ -292,7 +294,14 @@ impl ChangeLog {
         table: &TableName,
     ) -> Result<OutboxFacts, SqlServerError> {
         let change_table = instance.change_table();
-        describe_change_table(&self.session, instance.id, &change_table, table.clone()).await
+        describe_change_table(
+            &self.session,
+            &self.sent_times,
+            instance.id,
+            &change_table,
+            table.clone(),
+        )
+        .await
     }
 
     /// Returns the capture job's progress, or `None` if nothing has been captured yet.

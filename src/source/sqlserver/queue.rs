@@ -38,6 +38,7 @@ mod restrictions;
 mod row_reader;
 mod row_status;
 mod rows;
+mod sent_times;
 mod shared;
 mod stranded;
 mod survey;

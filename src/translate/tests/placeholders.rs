@@ -1,4 +1,4 @@
-//! Tests for the warnings about placeholders.
+//! Tests for the findings about placeholders, and for the payloads that are sent in their place.
 
 use super::*;
 
@@ -55,30 +55,91 @@ fn each_part_with_a_placeholder_gets_its_own_fix() {
             "key.converter=org.apache.kafka.connect.converters.ByteArray",
         ),
         (key, TypeOid::NUMERIC, "decimal.handling.mode=string"),
-        (
-            value,
-            TypeOid::VARBIT,
-            "value.converter=org.apache.kafka.connect.converters.ByteArray",
-        ),
-        (value, TypeOid::POINT, "JsonConverter"),
         (value, TypeOid::OID, "USING lo_get"),
         (
             ["id", "content", "raw:header"],
             TypeOid::BYTEA,
             "SimpleHeaderConverter",
         ),
-        (
-            ["id", "content", "kind:envelope"],
-            TypeOid::TEXT,
-            "JsonConverter",
-        ),
     ] {
         let warnings = warnings(with_strings(parts), type_oid);
         assert!(warnings.contains(fix), "{parts:?}: {warnings}");
     }
-    let mut expanding = with_strings(["id", "content", "kind:header"]);
-    expanding.expansion = Some(Expansion::default());
-    assert!(warnings(expanding, TypeOid::TEXT).contains("Struct{...}"));
+}
+
+/// Returns the value of the record for a row whose column `raw` has this type and text.
+fn payload(
+    config: TranslatorConfig<'_>,
+    type_oid: TypeOid,
+    raw: Option<&str>,
+) -> Result<Option<String>, TranslationFailure> {
+    let mut relation = relation();
+    relation.columns[3].type_oid = type_oid;
+    let mut translator = EventTranslator::new(config).unwrap();
+    let facts = TableFacts::default();
+    translator.register_relation(&relation, &facts).unwrap();
+
+    let values = [Some("7"), Some("paid"), Some("{}"), raw];
+    let row =
+        Row::new(values.map(|text| text.map_or(Value::Null, |text| Value::Text(text.as_bytes()))));
+    let event = Event::Row(EventRow::inserted(relation.id, row));
+    let record = translator.translate(&event, Position::outside_wal())?;
+    Ok(record
+        .unwrap()
+        .value
+        .map(|value| String::from_utf8(value.into()).unwrap()))
+}
+
+#[test]
+fn text_converters_send_the_content_of_any_payload() {
+    let delegating = Converter::BinaryData {
+        delegate: Some(Box::new(Converter::String)),
+    };
+    let bytea_array = TypeOid(1001);
+    for converter in [Converter::String, Converter::Plain, delegating] {
+        for (placement, type_oid, text, expected) in [
+            ("kind:header", TypeOid::BYTEA, r"\x616263", "abc"),
+            ("kind:header", TypeOid::NUMERIC, "-12.5", "-12.5"),
+            ("kind:header", bytea_array, r#"{"\\x61"}"#, r#"["YQ=="]"#),
+            (
+                "kind:envelope",
+                TypeOid::BYTEA,
+                r"\x61",
+                r#"{"payload":"YQ==","kind":"paid"}"#,
+            ),
+        ] {
+            let mut config = with_strings(["id", "raw", placement]);
+            config.converters.value = converter.clone();
+
+            assert_eq!(warnings(config.clone(), type_oid), "");
+            let value = payload(config, type_oid, Some(text)).unwrap();
+            assert_eq!(value.as_deref(), Some(expected), "{converter}");
+        }
+    }
+}
+
+#[test]
+fn number_of_a_large_object_is_a_poison_event() {
+    let whole = with_strings(["id", "raw", "kind:header"]);
+    let mut in_template = whole.clone();
+    let option = MessageOptions::VALUE;
+    in_template.router.set_message(MessageOptions {
+        value: Some(Selector::column(option, option)),
+        computed: vec![router::ComputedColumn {
+            name: option.to_owned(),
+            expression: router::Expression::parse(option, r#"{"data":{raw}}"#).unwrap(),
+        }],
+        ..whole.router.message().clone()
+    });
+
+    assert_eq!(payload(whole.clone(), TypeOid::OID, None).unwrap(), None);
+    for config in [whole, in_template] {
+        let failure = payload(config, TypeOid::OID, Some("17689")).unwrap_err();
+        assert!(
+            matches!(&failure, TranslationFailure::Transform(reason) if reason.contains("large object")),
+            "{failure:?}"
+        );
+    }
 }
 
 #[test]
@@ -109,7 +170,7 @@ fn only_a_first_number_in_the_range_of_large_objects_is_reported() {
         };
         let reported = payloads.map(|payload| {
             let row = Row::new([Value::Null, Value::Null, Value::Text(payload.as_bytes())]);
-            table.watch_payload(&row).is_some()
+            table.watch_payload(&row).unwrap().is_some()
         });
         assert_eq!(reported, expected, "{payloads:?}");
     }

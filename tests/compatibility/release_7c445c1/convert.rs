@@ -33,6 +33,7 @@ enumeration!(ConvertError {
     NotInForm(&'static str),
     Unchanged,
     NullInRequired,
+    ExceedsLong,
     NotUtf8,
     NotBoolean,
     NotHex,
@@ -42,6 +43,7 @@ function!(ConvertError::class(this: &ConvertError) -> ErrorClass);
 
 enumeration!(Converter {
     Plain,
+    Payload,
     String,
     Json { schemas: bool, decimal: DecimalFormat, replace_nulls: bool },
     SimpleHeader,

@@ -196,7 +196,6 @@ implements!(ReplacementError: Clone + Eq + std::error::Error + Send + Sync);
 implements!(Row<'static>: Clone + Debug + Eq + FromIterator<Value<'static>> + Send + Sync);
 function!(['a] Row::new(values: impl IntoIterator<Item = Value<'a>>) -> Row<'a>);
 function!(['a] Row::get(this: &Row<'a>, index: usize) -> Option<Value<'a>>);
-function!(['a] Row::with_placeholder(this: Row<'a>, placeholder: &'a [u8]) -> Row<'a>);
 function!(['a] Row::len(this: &Row<'a>) -> usize);
 function!(['a] Row::is_empty(this: &Row<'a>) -> bool);
 

@@ -113,6 +113,61 @@ async fn check_names_the_columns_that_cannot_be_sent_as_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn own_mapping_sends_true_values_from_every_path() {
+    let ddl = "CREATE TABLE outbox (id int PRIMARY KEY, account bigint unsigned, payload varchar(9) DEFAULT '{}', \
+        day date, at datetime(3) DEFAULT (CONVERT_TZ(UTC_TIMESTAMP(3), '+00:00', '+09:00')), \
+        configured datetime, other datetime, processed_at timestamp NULL)";
+    let insert = |id| {
+        let time = "'2026-07-01 19:33:00'";
+        format!(
+            "INSERT INTO outbox VALUES ({id}, 18446744073709551001, NULL, '0050-01-01', {time}, {time}, {time}, NULL)"
+        )
+    };
+
+    for mode in ["log", "poll"] {
+        let mut outbox = Outbox::with_table(&Server::shared(), ddl).await;
+        let topic = outbox.topic.clone();
+        for (option, value) in [
+            ("outboxd.source.mode", mode),
+            ("outboxd.message.topic", &topic),
+            ("outboxd.message.key", "account"),
+            (
+                "outboxd.message.header.times",
+                "'{at} {configured} {other}'",
+            ),
+            (
+                "transforms.outbox.table.fields.additional.placement",
+                "day:header",
+            ),
+            ("outboxd.poll.time.zone", "configured=-02:30"),
+            ("snapshot.mode", "initial"),
+            ("database.user", "root"),
+            ("database.password", "root"),
+        ] {
+            outbox.setup.set(option, value);
+        }
+
+        outbox.execute(&insert(1)).await;
+        let _outboxd = outbox.start().await;
+        outbox.wait_for(1).await;
+        outbox.execute(&insert(2)).await;
+        outbox.wait_for(2).await;
+        let replay = outbox
+            .setup
+            .run_command("replay", &["--id", "1", "--apply"]);
+        replay.assert_exit(0, &[]);
+
+        for record in outbox.wait_for(3).await {
+            let times = "2026-07-01T10:33:00Z 2026-07-01T22:03:00Z 2026-07-01T19:33:00Z";
+            assert_eq!(record.header("times").as_deref(), Some(times), "{mode}");
+            assert_eq!(record.header("day").as_deref(), Some("-701265"), "{mode}");
+            assert_eq!(record.key_text(), "18446744073709551001", "{mode}");
+            assert_eq!(record.value, None, "{mode}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn polled_values_are_the_same_on_both_servers() {
     let columns = [
         ("u int(5) unsigned zerofill", "7", json!(7)),

@@ -89,3 +89,14 @@ async fn hidden_default_is_reported_until_the_zone_is_set() {
     assert_ten_minutes_old(&setup);
     mock.assert_no_unknown_statements();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn own_mapping_sends_the_servers_times_in_utc() {
+    let (mock, mut setup) = create(9);
+    mock.run("UPDATE Outbox SET CreatedAt = '2026-07-01T19:33:00'");
+    setup.set("outboxd.message.value", "'at {CreatedAt}'");
+
+    let replay = setup.run_command("replay", &["--id", "2"]);
+    replay.assert_exit(0, &["at 2026-07-01T10:33:00Z"]);
+    mock.assert_no_unknown_statements();
+}

@@ -5,6 +5,7 @@ mod chain;
 #[path = "../../../../tests/golden/compare.rs"]
 #[allow(dead_code, reason = "shared with the integration tests")]
 mod compare;
+mod own_mapping;
 #[path = "../../../../tests/support/topic/record.rs"]
 #[allow(dead_code, reason = "shared with the integration tests")]
 mod record;

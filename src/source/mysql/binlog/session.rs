@@ -36,6 +36,7 @@ use crate::source::changes::{
 use crate::source::mysql::catalog;
 use crate::source::mysql::connection::Connection;
 use crate::source::mysql::error::MySqlError;
+use crate::source::mysql::sent_times::read_zones;
 use crate::source::table::FetchSize;
 use crate::source::table::Table;
 use reading::Reading;
@@ -163,7 +164,8 @@ impl ChangeSession for BinlogSession {
                 inspection.findings.push(refusal);
                 continue;
             }
-            let table = definition.to_table(RelationId(id), options);
+            let mut table = definition.to_table(RelationId(id), options);
+            table.facts.zones = read_zones(connection, options, definition).await?;
             if context.register(&table)?.is_some() {
                 outboxes.push(definition.name.clone());
                 inspection.tables.push(table);

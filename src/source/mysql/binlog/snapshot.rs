@@ -27,6 +27,7 @@ use crate::source::mysql::catalog::{self, TableDefinition};
 use crate::source::mysql::connection::Connection;
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
+use crate::source::mysql::sent_times::read_zones;
 use crate::source::mysql::stored_tables::{RowReader, SnapshotReader};
 use crate::source::table::{FetchSize, RowSelection, RowVisitor, StoredRow, Table, TableReader};
 use commits::CommitWait;
@@ -77,9 +78,14 @@ pub(super) async fn open(
         position_table: source.position_table.as_ref(),
         filter: source.snapshot_filter.as_ref(),
     };
-    Ok(Box::new(TableSnapshot::new(
-        reader, survey, outboxes, settings,
-    )))
+    let mut snapshot = TableSnapshot::new(reader, survey, outboxes, settings);
+
+    for (table, _) in &mut snapshot.tables {
+        if let Some(definition) = snapshot.definitions.get(&table.relation.id) {
+            table.facts.zones = read_zones(&snapshot.survey, options, definition).await?;
+        }
+    }
+    Ok(Box::new(snapshot))
 }
 
 /// The part of a connector's settings that its snapshot depends on.

@@ -2,7 +2,7 @@
 
 use super::{CatalogDefault, ColumnDefinition, DataType, TableDefinition};
 use crate::model::{Column, ColumnFacts, ColumnType, RelationId, TableFacts, TypeOid, TypeVariant};
-use crate::source::mysql::options::MySqlOptions;
+use crate::source::mysql::options::{MySqlOptions, UnsignedMode};
 use crate::source::table::{CapturedTable, OutboxColumn, OutboxFacts, RowSecurity, Table};
 
 /// The OID of the types that the facts describe, because PostgreSQL has no built-in equivalent.
@@ -124,9 +124,10 @@ fn variant(
         DataType::Integer {
             bytes: 8,
             is_unsigned: true,
-        } => match options.has_precise_unsigned {
-            true => TypeVariant::UnsignedAsDecimal,
-            false => TypeVariant::UnsignedAsLong,
+        } => match options.unsigned {
+            UnsignedMode::Unchanged => return None,
+            UnsignedMode::Wrapped => TypeVariant::UnsignedAsLong,
+            UnsignedMode::Decimal => TypeVariant::UnsignedAsDecimal,
         },
         DataType::Bit(bits @ 2..) => TypeVariant::PaddedBits(bits),
         DataType::Year => TypeVariant::Year,

@@ -6,6 +6,7 @@ use crate::source::mysql::catalog::{self, CatalogDefault, ColumnDefinition, Tabl
 use crate::source::mysql::connection::{Connection, quote, quote_table};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
+use crate::source::mysql::sent_times::read_zones;
 use crate::source::table::OutboxFacts;
 
 /// A table as it was at one time.
@@ -37,8 +38,9 @@ pub(in crate::source::mysql) async fn list_outboxes(
         let kind = options.tables.kind(&definition.name, has_column);
         if kind.map_err(|error| MySqlError::Unusable(error.to_string()))? == TableKind::Outbox {
             let id = u32::from_be_bytes(short_digest(&quote_table(&definition.name)));
-            let facts = definition.to_facts(RelationId(id), options);
-            outboxes.push((definition, facts));
+            let mut outbox = definition.to_facts(RelationId(id), options);
+            outbox.facts.zones = Box::pin(read_zones(connection, options, &definition)).await?;
+            outboxes.push((definition, outbox));
         }
     }
     Ok(outboxes)

@@ -86,6 +86,7 @@ impl Database {
         config.ssl_mode(tokio_postgres::config::SslMode::Disable);
         let (client, connection) = config.connect_raw(stream, NoTls).await.unwrap();
         Self {
+            sent_times: Default::default(),
             client,
             server: Server {
                 name: SERVER_NAME.to_owned(),

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use constant::parse_constant;
 use types::user_types;
 
+use super::sent_times::add_zones;
 use crate::model::{ColumnFacts, ColumnType, Relation, RelationId, TableFacts, TypeNames, TypeOid};
 use crate::source::postgres::{Database, SourceError};
 
@@ -44,8 +45,8 @@ impl Database {
         Ok(tables.remove(&id).unwrap_or_default())
     }
 
-    /// Reads the metadata of any number of tables with at most two statements. A dropped table has
-    /// no entry.
+    /// Reads the metadata of any number of tables with at most two statements, apart from those for
+    /// the zones of times that are sent. A dropped table has no entry.
     pub(crate) async fn tables_facts(
         &self,
         ids: &[RelationId],
@@ -84,6 +85,8 @@ impl Database {
             }
             table.insert(name, column);
         }
+
+        Box::pin(add_zones(self, &mut tables)).await?;
         Ok(tables)
     }
 

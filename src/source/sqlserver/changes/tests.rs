@@ -18,6 +18,7 @@ fn table(name: &str) -> TableName {
 fn open() -> (ChangeLog, CaptureInstance) {
     let tables = TableSelection::new(TableFilter::new(None, None).unwrap());
     let log = ChangeLog {
+        sent_times: Default::default(),
         session: Session::recording(),
         name: "app".to_owned(),
         table_uses: TableUses::new(&tables),

@@ -126,7 +126,8 @@ impl Database {
             if selection.kind_by_name(name).map_err(match_error)? == TableKind::Foreign {
                 continue;
             }
-            let outbox = describe_table(&self.session, *id, name.clone()).await?;
+            let outbox =
+                describe_table(&self.session, &selection.sent_times, *id, name.clone()).await?;
             let has_column =
                 |name: &str| outbox.columns.iter().any(|entry| entry.column.name == name);
             if selection.kind(name, has_column).map_err(match_error)? == TableKind::Outbox {

@@ -2,7 +2,10 @@
 
 use super::catalog::{is_true, number, query_catalog, text};
 use super::dialect::quoted;
-use crate::model::{Column, ColumnFacts, ColumnType, RelationId, TableFacts, TableName};
+use super::sent_times::read_zones;
+use crate::model::{
+    Column, ColumnFacts, ColumnType, ColumnZones, RelationId, SentTimes, TableFacts, TableName,
+};
 use crate::source::sqlserver::defaults::schema_default;
 use crate::source::sqlserver::{Session, SqlServerError, to_postgres_type};
 use crate::source::table::{CapturedTable, OutboxColumn, OutboxFacts, RowSecurity};
@@ -154,11 +157,13 @@ pub(super) fn declared_types(columns: &[CatalogColumn], names: &[&str]) -> Vec<S
 /// Reads a table's column definitions from the catalog.
 pub(super) async fn describe_table(
     session: &Session,
+    times: &SentTimes,
     id: RelationId,
     name: TableName,
 ) -> Result<OutboxFacts, SqlServerError> {
     let columns = table_columns(session, &name).await?;
-    Ok(outbox_facts(id, name, columns))
+    let zones = Box::pin(read_zones(session, times, &columns)).await?;
+    Ok(outbox_facts(id, name, columns, zones))
 }
 
 /// Describes the captured columns of a table.
@@ -167,6 +172,7 @@ pub(super) async fn describe_table(
 /// all allow NULL and it has no key or defaults, so as in Debezium these come from the source table.
 pub(in crate::source::sqlserver) async fn describe_change_table(
     session: &Session,
+    times: &SentTimes,
     id: RelationId,
     change_table: &TableName,
     source: TableName,
@@ -181,11 +187,19 @@ pub(in crate::source::sqlserver) async fn describe_change_table(
             column.default = original.default;
         }
     }
-    Ok(outbox_facts(id, source, columns))
+
+    let zones = Box::pin(read_zones(session, times, &columns)).await?;
+    Ok(outbox_facts(id, source, columns, zones))
 }
 
-fn outbox_facts(id: RelationId, name: TableName, columns: Vec<CatalogColumn>) -> OutboxFacts {
+fn outbox_facts(
+    id: RelationId,
+    name: TableName,
+    columns: Vec<CatalogColumn>,
+    zones: ColumnZones,
+) -> OutboxFacts {
     let mut facts = TableFacts::default();
+    facts.zones = zones;
     let columns = columns.into_iter().map(|entry| {
         if let Some(default) = entry.schema_default() {
             facts

@@ -80,7 +80,7 @@ impl Surveyor for Database {
                 .into_iter()
                 .filter_map(|index| index.filter)
                 .collect(),
-            clock: self.read_clock(&mut Vec::new()).await?,
+            clock: read_clock(&self.session, &mut Vec::new()).await?,
             rows: Vec::new(),
         })
     }
@@ -177,33 +177,31 @@ impl Database {
         let results = query.await.ok().transpose()?;
         Ok(results.map(|results| results.into_iter().flatten().map(row_to_text).collect()))
     }
+}
 
-    pub(super) async fn read_clock(
-        &self,
-        findings: &mut Vec<Finding>,
-    ) -> Result<ServerClock, SqlServerError> {
-        let sql = "SELECT DATEDIFF_BIG(second, '19700101', SYSUTCDATETIME()), DATEPART(TZOFFSET, SYSDATETIMEOFFSET())";
-        let rows = query_catalog(&self.session, sql, "").await?;
-        let row = rows.first().map(Vec::as_slice).unwrap_or_default();
-        let utc_offset = number::<i64>(row, 1) * 60;
+pub(super) async fn read_clock(
+    session: &Session,
+    findings: &mut Vec<Finding>,
+) -> Result<ServerClock, SqlServerError> {
+    let sql = "SELECT DATEDIFF_BIG(second, '19700101', SYSUTCDATETIME()), DATEPART(TZOFFSET, SYSDATETIMEOFFSET())";
+    let rows = query_catalog(session, sql, "").await?;
+    let row = rows.first().map(Vec::as_slice).unwrap_or_default();
+    let utc_offset = number::<i64>(row, 1) * 60;
 
-        // The zone can have another offset in summer. SQL Server names it only since version 2019.
-        let mut is_utc = utc_offset == 0;
-        if is_utc {
-            let zone = query_catalog(&self.session, "SELECT CURRENT_TIMEZONE()", "").await;
-            let zone =
-                zone.or_unknown("whether the server's time zone is UTC all year", findings)?;
-            is_utc =
-                zone.is_none_or(|rows| rows.iter().any(|row| text(row, 0).starts_with("(UTC)")));
-        }
-
-        Ok(ServerClock {
-            now: number(row, 0),
-            zone: String::new(),
-            utc_offset,
-            is_utc,
-        })
+    // The zone can have another offset in summer. SQL Server names it only since version 2019.
+    let mut is_utc = utc_offset == 0;
+    if is_utc {
+        let zone = query_catalog(session, "SELECT CURRENT_TIMEZONE()", "").await;
+        let zone = zone.or_unknown("whether the server's time zone is UTC all year", findings)?;
+        is_utc = zone.is_none_or(|rows| rows.iter().any(|row| text(row, 0).starts_with("(UTC)")));
     }
+
+    Ok(ServerClock {
+        now: number(row, 0),
+        zone: String::new(),
+        utc_offset,
+        is_utc,
+    })
 }
 
 fn column_kind(column: &CatalogColumn) -> ColumnKind {

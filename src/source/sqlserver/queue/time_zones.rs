@@ -2,6 +2,7 @@
 
 use super::Database;
 use super::dialect::{READ_HINTS, literal};
+use super::survey::read_clock;
 use crate::model::Zone;
 use crate::model::finding::Finding;
 use crate::source::advisory::Advisory;
@@ -55,7 +56,7 @@ impl Database {
         }
 
         let mut findings = Vec::new();
-        let clock = self.read_clock(&mut findings).await;
+        let clock = read_clock(&self.session, &mut findings).await;
         let Some(clock) = clock.or_unknown("the server's time zone", &mut findings)? else {
             return Ok(findings);
         };

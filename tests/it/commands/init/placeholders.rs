@@ -1,4 +1,4 @@
-//! `init` writes no file that sends a placeholder, and `check` and `run` warn about other files.
+//! `init` writes no file that sends a placeholder, and other files send none as a payload.
 
 use super::NewUser;
 use super::questions::{database_with, run_until};
@@ -60,42 +60,60 @@ async fn large_objects_are_refused_until_they_are_converted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn other_files_keep_their_bytes_with_a_warning() {
-    for (mode, payload_type) in [
-        ("log", "text"),
-        ("poll", "text"),
-        ("log", "oid"),
-        ("poll", "oid"),
-    ] {
-        let database = database_with(&format!(
+async fn other_files_keep_a_placeholder_key_but_no_such_payload() {
+    for mode in ["log", "poll"] {
+        let database = database_with(
             "CREATE TABLE outbox (id serial PRIMARY KEY, aggregate_type text DEFAULT 'a', type text,
-                 aggregate_id bytea DEFAULT 'order-1', payload {payload_type}, sent_at timestamptz)"
-        ))
+                 aggregate_id bytea DEFAULT 'order-1', payload oid, sent_at timestamptz);
+             INSERT INTO outbox (payload) VALUES (lo_from_bytea(0, 'content'))",
+        )
         .await;
         let mut setup = Setup::new(&database);
         setup.set("key.converter", STRING_CONVERTER);
+        setup.set("value.converter", STRING_CONVERTER);
         setup.set("outboxd.sink.type", "stdout");
+        setup.set("snapshot.mode", "initial");
         if mode == "poll" {
             setup.use_polling();
-            setup.set("outboxd.poll.interval.ms", "50");
         }
+
+        let check = setup.run_command("check", &[]);
+        assert!(
+            check.code != 0 && check.stdout.contains("large objects"),
+            "{check}"
+        );
+        let (code, log) = setup.run_until_exit();
+        assert_ne!(code, 0, "{log}");
+        let (_, advice) = log.split_once("rows with: ").expect("a fix");
+        let (conversion, _) = advice.split_once(';').expect("a statement");
+        database.execute(&conversion.replace('\\', "")).await;
+
         let mut outboxd = setup.spawn();
-        outboxd.wait_for_ready_status(200).await;
-        database
-            .execute("INSERT INTO outbox (payload) VALUES (lo_from_bytea(17689, 'content'))")
-            .await;
-        wait_for_record(&outboxd, "value=17689").await;
+        wait_for_record(&outboxd, "value=content").await;
         assert_eq!(outboxd.stop().await, 0);
         let key = "key=java.nio.HeapByteBuffer[pos=0 lim=7 cap=7]";
         assert!(outboxd.stdout().contains(key), "{}", outboxd.stdout());
-        let causes = ["ByteArrayConverter", "large object"];
         let warnings = outboxd.warnings_and_errors().concat();
         assert!(
-            causes.iter().all(|it| warnings.contains(it)),
+            warnings.contains("ByteArrayConverter"),
             "{mode}: {warnings}"
         );
-        setup.run_command("check", &[]).assert_exit(0, &causes);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_refuses_large_objects_in_a_text_column() {
+    let database = database_with(
+        "CREATE TABLE outbox (id serial PRIMARY KEY, aggregate_type text, type text, aggregate_id text, payload text);
+         INSERT INTO outbox (payload) VALUES (lo_from_bytea(0, 'content'))",
+    )
+    .await;
+
+    let check = Setup::new(&database).run_command("check", &[]);
+    assert!(
+        check.code != 0 && check.stdout.contains("lo_get"),
+        "{check}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

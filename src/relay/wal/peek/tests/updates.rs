@@ -132,6 +132,31 @@ async fn update_that_keeps_the_key_is_numbered_but_not_sent() {
 }
 
 #[tokio::test]
+async fn new_key_with_an_unlogged_payload_is_a_poison_event() {
+    let connector = json!({
+        "connector.class": "Postgres",
+        "outboxd.source.mode": "log",
+        "table.include.list": "public.outbox",
+        "outboxd.message.topic": "claims",
+        "outboxd.message.key": "aggregateid",
+        "outboxd.message.value": "payload",
+    });
+    let config = load_config(&json!({"connector": connector})).unwrap();
+
+    // The fifth column is the payload, and the sixth is not sent.
+    for (unchanged, is_sent) in [(4, false), (5, true)] {
+        let mut row = new_row("2", "f");
+        row.columns[unchanged] = ColumnData::unchanged();
+        let changes = vec![update(Some(('K', old_row("1", "f"))), row)];
+
+        let mut records = Vec::new();
+        let result = translate(&transaction(TypeOid::INT4, changes), &config, &mut records).await;
+        assert_eq!(records.len(), usize::from(is_sent), "{result:?}");
+        assert!(is_sent || result.unwrap_err().contains("the WAL lacks a large value"));
+    }
+}
+
+#[tokio::test]
 async fn key_column_without_a_field_is_still_compared() {
     let changes = vec![
         update(Some(('K', old_row("a", "f"))), new_row("a", "t")),

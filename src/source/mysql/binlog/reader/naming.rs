@@ -9,7 +9,7 @@ use super::assembler::{Answer, Assembler, Question};
 use super::maps::Handling;
 use super::migrations::Migrations;
 use super::reports::Blockage;
-use crate::model::{ColumnMigrations, LaterColumns, Relation, RelationId, TableName};
+use crate::model::{ColumnMigrations, ColumnZones, LaterColumns, Relation, RelationId, TableName};
 use crate::source::changes::{ChangeContext, Result};
 use crate::source::mysql::binlog::columns::{
     ColumnDoubt, ColumnEvidence, ColumnNames, KnownColumn, describe_settled,
@@ -23,6 +23,7 @@ use crate::source::mysql::binlog::table_map::TableMap;
 use crate::source::mysql::catalog::TableDefinition;
 use crate::source::mysql::connection::Connection;
 use crate::source::mysql::options::MySqlOptions;
+use crate::source::mysql::sent_times::read_zones;
 
 /// The first ID of the reader's tables, above those under which others register the current ones.
 const FIRST_RELATION: u32 = 1 << 31;
@@ -180,8 +181,10 @@ impl ColumnNamer {
                 let scanned = self.scanned.get(key).filter(|it| it.0 == current);
                 let established = scanned.map(|it| &it.1).or(current.as_ref());
                 if let Some(definition) = evidence.resolve_at_once(established) {
+                    let zones = read_zones(&self.connection, &self.options, &definition).await?;
                     let registrar = &mut self.registrar;
-                    let answer = registrar.register(&map, definition, &self.options, context);
+                    let answer =
+                        registrar.register(&map, definition, zones, &self.options, context);
                     return answer.map(Some);
                 }
 
@@ -229,8 +232,10 @@ impl ColumnNamer {
         };
         let later = later.as_deref();
         let resolution = ColumnEvidence { later, ..evidence }.resolve();
+        let mut zones = ColumnZones::new();
         match &resolution {
             Ok(definition) => {
+                zones = read_zones(&self.connection, &self.options, definition).await?;
                 let scanned = (scan.current.take(), definition.clone());
                 self.scanned.insert(key.clone(), scanned);
             }
@@ -242,7 +247,7 @@ impl ColumnNamer {
             }
             Err(_) => {}
         }
-        let answer = (self.registrar).answer(name, &map, resolution, &self.options, context);
+        let answer = (self.registrar).answer(name, &map, resolution, zones, &self.options, context);
         answer.map(Some)
     }
 }
@@ -308,11 +313,12 @@ impl DefinitionRegistry {
         name: &TableName,
         map: &TableMap,
         resolution: Resolution,
+        zones: ColumnZones,
         options: &MySqlOptions,
         context: &mut dyn ChangeContext,
     ) -> Result<Answer> {
         match resolution {
-            Ok(definition) => self.register(map, definition, options, context),
+            Ok(definition) => self.register(map, definition, zones, options, context),
             Err(doubt) => Ok(block_by_doubt(name, map, doubt)),
         }
     }
@@ -321,6 +327,7 @@ impl DefinitionRegistry {
         &mut self,
         map: &TableMap,
         definition: TableDefinition,
+        zones: ColumnZones,
         options: &MySqlOptions,
         context: &mut dyn ChangeContext,
     ) -> Result<Answer> {
@@ -329,6 +336,7 @@ impl DefinitionRegistry {
         let relation = *self.relations.entry(name.clone()).or_insert(next);
         let mut table = definition.to_table(relation, options);
         table.facts.later_columns = self.current.find_later(&table.relation);
+        table.facts.zones = zones;
 
         let used = match context.register(&table) {
             Ok(Some(used)) => used,

@@ -68,6 +68,7 @@ pub(in crate::source::mysql::binlog) async fn read_stream(
                 &table("outbox"),
                 &map,
                 columns,
+                Default::default(),
                 &OPTIONS,
                 &mut Connector,
             );
@@ -217,8 +218,14 @@ impl Run {
         let question = self.assembler.question().unwrap();
         let map = TableMap::parse(question.table.columns.as_ref().unwrap()).unwrap();
         let (name, resolution) = (&question.table.name, question.to_evidence(&map).resolve());
-        let answer =
-            DefinitionRegistry::default().answer(name, &map, resolution, &OPTIONS, &mut Connector);
+        let answer = DefinitionRegistry::default().answer(
+            name,
+            &map,
+            resolution,
+            Default::default(),
+            &OPTIONS,
+            &mut Connector,
+        );
         self.assembler.on_answer(answer.unwrap());
     }
 
