@@ -40,14 +40,30 @@ impl Syntax {
     pub(crate) fn assign(self, name: &str, value: &str) -> String {
         match self {
             Self::Properties => format!("{name}={value}"),
-            Self::Json => format!("{name:?}: {value:?}"),
-            Self::Yaml => format!("{name}: {value:?}"),
+            Self::Json => format!("{}: {}", quote(name), quote(value)),
+            Self::Yaml => format!("{}: {}", yaml_key(name), quote(value)),
             Self::NestedYaml => match name.split_once('.') {
-                Some((outer, inner)) => format!("{outer}: {{{}}}", self.assign(inner, value)),
+                Some((outer, inner)) => {
+                    format!("{}: {{{}}}", yaml_key(outer), self.assign(inner, value))
+                }
                 None => Self::Yaml.assign(name, value),
             },
         }
     }
+}
+
+/// Writes a string of JSON, which is also one of YAML.
+fn quote(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
+}
+
+/// Quotes a name if YAML could misread it, as it could that of a header.
+fn yaml_key(name: &str) -> String {
+    let is_plain = |character: char| character.is_ascii_alphanumeric() || "._-".contains(character);
+    if !name.is_empty() && name.chars().all(is_plain) {
+        return name.to_owned();
+    }
+    quote(name)
 }
 
 /// An option as the user must write it.

@@ -118,6 +118,11 @@ impl MessageOptions {
         key.starts_with(Self::PREFIX) || key == Self::EXCHANGE || Self::property(key).is_some()
     }
 
+    /// Returns whether an option can name this header.
+    pub(crate) fn is_header_name(name: &str) -> bool {
+        !name.is_empty() && !name.starts_with("__outboxd.")
+    }
+
     /// Returns the option that states the topic, which is also the name of its computed column.
     pub(crate) fn topic_option(&self) -> &'static str {
         let topic = self.topic.as_ref();

@@ -168,7 +168,7 @@ impl ConfigDraft {
                 _ if key.is_empty() => {}
                 Some(value) => lines.push(format!("{}={}", escape_key(key), escape_value(value))),
                 None => {
-                    lines.push(format!("{key}={PLACEHOLDER}"));
+                    lines.push(format!("{}={PLACEHOLDER}", escape_key(key)));
                     questions.push((lines.len(), setting));
                 }
             }
@@ -403,6 +403,7 @@ mod tests {
             "outboxd.poll.identity",
             "outboxd.message.topic",
             "outboxd.message.header.eventId",
+            "outboxd.message.header.a b:c=d",
             "key.converter",
             "snapshot.mode",
         ] {

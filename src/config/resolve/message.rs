@@ -214,7 +214,7 @@ impl Parts<'_, '_> {
                 MessageOptions::CORRELATION_ID => MessageOptions::CORRELATION_ID,
                 _ => MessageOptions::HEADER,
             };
-            if name.is_empty() || name.starts_with("__outboxd.") {
+            if !MessageOptions::is_header_name(name) {
                 let message = "the header's name is empty or reserved";
                 self.reader.problem(key, message, "use another name");
             } else if self.reader.text(key) == Some("none") {

@@ -90,8 +90,7 @@ fn setting(sample: &RecordSample<'_>, records: &[WorkerRecord], name: &str) -> O
     let target = &Target::new(ExpressionUse::Text, name, values);
     let words = &target.words;
 
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
-    if name.is_empty() || !name.chars().all(is_plain) {
+    if !MessageOptions::is_header_name(name) {
         return None;
     }
     let is_secret = words.has(SECRET) && !words.has("type routing partition idempotency");

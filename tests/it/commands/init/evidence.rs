@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::BaseRecord;
 
 use super::NewUser;
@@ -60,6 +61,42 @@ async fn topics_and_records_of_the_worker_replace_the_guesses() {
     init.assert_exit(0, &by_records);
     user.init_on_terminal("", &["yes"])
         .assert_exit(0, &by_records);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn header_with_any_name_is_written_and_sent() {
+    const NAMES: [&str; 6] = ["@kind", " a b ", "a=b: c", "#a\\b", "größe ✓", "a'\"${b}*"];
+    let database = delivered_table().await;
+    let kafka = &database.services.kafka;
+    topic::create(kafka, &database.name, 1).await;
+    let worker = "SELECT id::text, payload, order_id::text FROM outbox ORDER BY created_at";
+    for row in database.client.query(worker, &[]).await.expect("rows") {
+        let mut headers = OwnedHeaders::new();
+        for key in NAMES {
+            let value = Some(if key == "@kind" { "IMPORT" } else { row.get(2) });
+            headers = headers.insert(Header { key, value });
+        }
+        let record = BaseRecord::to(&database.name).key(row.get::<_, &str>(0));
+        topic::write_record(
+            kafka,
+            record.payload(row.get::<_, &str>(1)).headers(headers),
+        );
+    }
+    let user = NewUser::new(&database);
+    user.init_with("--read-records").assert_exit(0, &[]);
+
+    let event = "INSERT INTO outbox (order_id, payload) VALUES (7, '{}')";
+    database.execute(event).await;
+    let mut outboxd = user.setup().spawn();
+    outboxd.wait_for_log("Delivered the first event").await;
+    assert_eq!(outboxd.stop().await, 0);
+
+    let sent = topic::read_all(kafka, &database.name).pop().unwrap();
+    for name in NAMES {
+        let value = if name == "@kind" { "IMPORT" } else { "7" };
+        let header = (name.to_owned(), Some(value.as_bytes().to_vec()));
+        assert!(sent.headers.contains(&header), "{name}: {:?}", sent.headers);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
