@@ -189,8 +189,8 @@ enum Command {
     /// The events have the same bytes, headers and partitions as the originals, and are appended to
     /// the end of the topic. Stored positions and processed markers are not changed.
     ///
-    /// Exit codes: 0 events were listed, or all were acknowledged; 1 no event matches, or not all
-    /// were sent; 2 invalid configuration.
+    /// Exit codes: 0 events were listed, or all were acknowledged; 1 no event matches, not all were
+    /// sent, or rows of the period may have been deleted; 2 invalid configuration.
     Replay(replay::ReplayArgs),
     /// Check whether outboxd can take over from Debezium or a polling worker, and print takeover and
     /// rollback steps.

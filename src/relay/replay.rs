@@ -3,6 +3,7 @@
 //! A [`TableReader`] reads the events.
 //!
 //! - `selection` defines which events to replay.
+//! - `period` finds out whether rows of the selected period have been deleted.
 //! - `key_field` selects events by a key that is a JSON field.
 //! - `logged` finds the tables for WAL streaming.
 //! - `polled` finds the tables for polling.
@@ -11,6 +12,7 @@
 mod captured;
 mod key_field;
 mod logged;
+mod period;
 mod polled;
 mod selection;
 

@@ -459,6 +459,18 @@ impl CommandOutput {
         }
     }
 
+    /// Asserts the exit code, and that standard error contains each fragment.
+    #[track_caller]
+    pub fn assert_error(&self, code: i32, fragments: &[&str]) {
+        assert_eq!(self.code, code, "{self}");
+        for fragment in fragments {
+            assert!(
+                self.stderr.contains(fragment),
+                "{fragment} not found in {self}"
+            );
+        }
+    }
+
     /// Asserts that no finding that is labelled "ok" expresses a doubt.
     fn assert_no_doubt_is_ok(&self) {
         let doubts = [

@@ -79,8 +79,21 @@ impl ReplayArgs {
         let selection = self.filter.selection(&self.filter_options);
         let driver = driver::select(config);
         let stored = driver.stored_events();
-        let mut replay =
-            relay::Replay::prepare(&stored, &selection, self.to_topic.as_ref()).await?;
+        let replay = relay::Replay::prepare(&stored, &selection, self.to_topic.as_ref()).await?;
+        let shortfall = replay.find_shortfall(&stored, &selection).await?;
+
+        let exit = Box::pin(self.send_or_list(config, replay)).await?;
+        match shortfall {
+            Some(reason) => Ok(print_error(&reason, Exit::Failed)),
+            None => Ok(exit),
+        }
+    }
+
+    async fn send_or_list(
+        &self,
+        config: &Connector,
+        mut replay: relay::Replay,
+    ) -> Result<Exit, Failure> {
         let total = replay.total();
         if total == 0 {
             let message = "no matching outbox rows; deleted rows cannot be sent again";

@@ -1,6 +1,7 @@
 //! Read-only access to the stored events of a container.
 
 use std::cmp::Reverse;
+use std::ops::ControlFlow;
 
 use async_trait::async_trait;
 use tokio::sync::Mutex;
@@ -85,6 +86,19 @@ impl RowReader {
         selection: &RowSelection,
         mut on_event: impl FnMut(&EventDocument),
     ) -> Result<(), CosmosError> {
+        let visit = |event: &EventDocument| {
+            on_event(event);
+            ControlFlow::Continue(())
+        };
+        self.search(selection, visit).await.map(drop)
+    }
+
+    /// Passes the selected events to a callback until it breaks. Returns whether it has.
+    async fn search(
+        &self,
+        selection: &RowSelection,
+        mut on_event: impl FnMut(&EventDocument) -> ControlFlow<()>,
+    ) -> Result<bool, CosmosError> {
         let filter = DocumentFilter::new(&self.database, selection)?;
         let (container, query) = (self.database.container(), select(&filter.sql(), None));
         for range in container.ranges().await? {
@@ -94,17 +108,18 @@ impl RowReader {
                     .query(&range, &query, PAGE_SIZE, continuation.as_deref())
                     .await?;
                 let events = self.database.outbox().parse_events(&page)?;
-                events
-                    .iter()
-                    .filter(|event| filter.matches(event))
-                    .for_each(&mut on_event);
+                let mut selected = events.iter().filter(|event| filter.matches(event));
+                if selected.try_for_each(&mut on_event).is_break() {
+                    return Ok(true);
+                }
+
                 continuation = page.next;
                 if continuation.is_none() {
                     break;
                 }
             }
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Starts reading the selected events, in order within each key.
@@ -183,6 +198,10 @@ impl TableReader for RowReader {
 
     async fn count(&self, _: &Table, selection: &RowSelection) -> Result<u64, DatabaseError> {
         Ok(Self::count(self, selection).await?)
+    }
+
+    async fn has_rows(&self, _: &Table, selection: &RowSelection) -> Result<bool, DatabaseError> {
+        Ok(self.search(selection, |_| ControlFlow::Break(())).await?)
     }
 
     async fn visit(

@@ -8,6 +8,14 @@ use crate::source::DatabaseError;
 /// A callback that receives rows one at a time.
 pub type RowVisitor<'v> = dyn FnMut(&StoredRow) -> Result<(), InvalidRow> + Send + 'v;
 
+/// What a database knows of the rows that a table has lost since it was created.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Deletions {
+    None,
+    Some,
+    Unknown,
+}
+
 /// A read-only view of the rows of outbox tables, whether delivered or not.
 #[async_trait]
 pub trait TableReader: Send + Sync {
@@ -21,6 +29,20 @@ pub trait TableReader: Send + Sync {
 
     /// Counts the selected rows.
     async fn count(&self, table: &Table, selection: &RowSelection) -> Result<u64, DatabaseError>;
+
+    /// Returns whether any row is selected.
+    async fn has_rows(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+    ) -> Result<bool, DatabaseError> {
+        Ok(self.count(table, selection).await? > 0)
+    }
+
+    /// Returns whether each of the tables has ever lost a row. No scan may be open.
+    async fn deletions(&self, tables: &[&Table]) -> Result<Vec<Deletions>, DatabaseError> {
+        Ok(vec![Deletions::Unknown; tables.len()])
+    }
 
     /// Visits these columns of the selected rows, in no particular order.
     async fn visit(

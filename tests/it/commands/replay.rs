@@ -155,6 +155,55 @@ async fn events_are_selected_by_id_or_time_and_redirected() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn period_that_begins_before_the_remaining_rows_fails() {
+    let (database, mut setup, topic) = deliver_events().await;
+    database
+        .execute(
+            "UPDATE outbox SET created_at = now() - (payload->>'n')::int * interval '1 day';
+             DELETE FROM outbox WHERE created_at < now() - interval '60 hours'",
+        )
+        .await;
+    let reasons = [
+        "begins before the oldest row that remains in public.outbox",
+        "events of the period may be missing",
+        "rewind the consumer",
+    ];
+    for period in [
+        ["--since", "5 days ago"],
+        ["--until", "1h"],
+        ["--since-xid", "3"],
+    ] {
+        setup
+            .run_command("replay", &period)
+            .assert_error(1, &reasons);
+    }
+    let output = setup.run_command("replay", &["--since", "5 days ago", "--apply"]);
+    output.assert_exit(1, &["3 events sent again"]);
+    output.assert_error(1, &reasons);
+    assert_eq!(topic::count(&database.services.kafka, &topic), 12);
+
+    // Cleanup keeps a row that has no record, however old it is.
+    setup.set("outboxd.cleanup.after", "60 hours");
+    database
+        .execute(
+            "INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'a', 't', '{}', '2020-01-01')",
+        )
+        .await;
+    let output = setup.run_command("replay", &["--since", "5 days ago"]);
+    output.assert_error(1, &["within outboxd.cleanup.after"]);
+    let output = setup.run_command("replay", &["--since", "36h"]);
+    output.assert_exit(0, &["2 events would be sent"]);
+
+    // The statistics do not count the rows that a table loses in this way.
+    database
+        .execute("TRUNCATE outbox; SELECT pg_stat_reset_single_table_counters('outbox'::regclass)")
+        .await;
+    database.insert_unchecked_event("a", "{}").await;
+    let output = setup.run_command("replay", &["--since", "36h"]);
+    output.assert_error(1, &["unknown whether rows have been deleted"]);
+}
+
 /// Neither an unroutable event nor one that the broker rejects blocks the other events.
 #[tokio::test(flavor = "multi_thread")]
 async fn unsendable_events_are_reported_and_others_are_sent() {

@@ -114,9 +114,11 @@ async fn replay_selects_by_key_and_time_in_any_format() {
         ),
         (&["--since", "CreateTime:1583305200000"], &[seven]),
     ] {
+        // No delivered event is left that could show that none has expired.
+        let is_period = filter.contains(&"--since");
         setup
             .run_command("replay", &[filter, &["--apply"]].concat())
-            .assert_exit(0, &[]);
+            .assert_exit(i32::from(is_period), &["sent again"]);
         expected.extend_from_slice(ids);
         let sent: Vec<String> = records().iter().map(Record::id).collect();
         assert_eq!(sent, expected, "{filter:?}");

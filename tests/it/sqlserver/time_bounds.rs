@@ -29,8 +29,9 @@ async fn times_keep_their_offset_in_any_language_and_column_zone() {
             let arguments = ["--since", since, "--until", until];
             fixture.setup.run_command("replay", &arguments)
         };
+        // In the polled table, the earlier row is pending, so it does not show that no row was deleted.
         replay("2026-03-04 12:00:00+02:00", "2026-03-04 12:00:00")
-            .assert_exit(0, &["wanted", "1 event"]);
+            .assert_exit(i32::from(mode == "poll"), &["wanted", "1 event"]);
         let ambiguous = replay("03/04/2026", "2026-03-05");
         assert!(
             ambiguous.code != 0 && ambiguous.stderr.contains("is not a valid time"),

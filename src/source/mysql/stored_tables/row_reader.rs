@@ -162,6 +162,15 @@ impl TableReader for RowReader {
         self.read_count(&count_query(table, selection)?).await
     }
 
+    async fn has_rows(&self, table: &Table, selection: &RowSelection) -> Result<bool> {
+        let sql = format!(
+            "SELECT 1 FROM {} WHERE {} LIMIT 1",
+            quote_table(table.name()),
+            where_condition(table, selection)?
+        );
+        Ok(!self.connection.query(&sql).await?.is_empty())
+    }
+
     async fn visit(
         &self,
         table: &Table,

@@ -1,6 +1,7 @@
 //! Reads the rows stored in outbox tables.
 
 pub(super) mod composite;
+mod deletions;
 mod newest;
 mod range;
 pub(in crate::source::postgres) mod series;
@@ -20,7 +21,8 @@ use crate::source::postgres::database::TextRows;
 use crate::source::postgres::settings::{NO_TIMEOUTS, TEXT_FORMAT};
 use crate::source::postgres::{Database, SourceError};
 use crate::source::table::{
-    DeliveredRows, FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table, TableReader,
+    Deletions, DeliveredRows, FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table,
+    TableReader,
 };
 use series::Series;
 
@@ -343,6 +345,10 @@ impl TableReader for RowReader {
         let ended = self.end_turn().await;
         ended.map_err(|error| DatabaseError::from(error).with_refusal(false))?;
         Ok(count?)
+    }
+
+    async fn deletions(&self, tables: &[&Table]) -> Result<Vec<Deletions>, DatabaseError> {
+        Ok(self.find_deletions(tables).await?)
     }
 
     async fn visit(

@@ -129,10 +129,10 @@ async fn server_settings_and_time_zones_are_respected() {
         assert_eq!((outboxd.stop().await, &*table.sent()), (0, "a1"));
         let since = table.query_text("SELECT UTC_TIMESTAMP() - INTERVAL 20 MINUTE");
         let since = since.await.unwrap();
-        for (bound, code) in [("--since", 0), ("--until", 1)] {
-            let replay = table.setup.run_command("replay", &[bound, &since]);
-            replay.assert_exit(code, &[]);
-        }
+        let replay = |bound| table.setup.run_command("replay", &[bound, &since]);
+        replay("--since").assert_exit(1, &["1 event would be sent"]);
+        replay("--since").assert_error(1, &["unknown whether rows have been deleted"]);
+        replay("--until").assert_error(1, &["no matching outbox rows"]);
 
         // The first and the last row have the same local time.
         let rekey = "TRUNCATE outbox; SET time_zone = '+00:00';
