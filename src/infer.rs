@@ -4,7 +4,7 @@
 //! - `words`, `definition`, `field` and `table` read the evidence, and `classify` gives each column
 //!   its `role`.
 //! - `status`, `mark` and `state` find what records delivery, and `clock` how times are stored.
-//! - `leftovers` completes the mark.
+//! - `leftovers` completes the mark, and `schedule` finds due times by their values.
 //! - `lease` finds a worker's claims, and `workers` tells the marks of several workers apart.
 //! - `pending`, `due`, `failure`, `order`, `message`, `encoding` and `trace` write the remaining
 //!   options.
@@ -18,7 +18,7 @@
 //! | Table | A framework's table or a name with `outbox`, then names such as `domain_events`, then event columns. Dead-letter, inbox and archive tables come last. |
 //! | Mode | Polling if a column may record delivery. Otherwise the log, unless the table has attempts, due times or leases; then `--delete-delivered` or `--mode log` is required. |
 //! | Pending and delivered rows | The words in column names and status values, enum labels, `CHECK` constraints, defaults, partial indexes, and how sampled values coincide with other marks |
-//! | Due time and lease | Names such as `available_at`, `next_retry_at` and `locked_until` |
+//! | Due time and lease | Names such as `available_at`, `next_retry_at` and `locked_until`. Any other time that the rows appear to wait for is a question. |
 //! | Claimed rows | A status such as `PROCESSING`, or an unknown status with a lease. Without a lease time, the claim starts at a time such as `updated_at`. |
 //! | Several workers | A status, a flag and a time are one worker's mark if they are named alike, and do not each have a partial index. |
 //! | Time zone | `utc` in a name or default, the newest sampled time, the server's zone |
@@ -52,6 +52,7 @@ mod order;
 mod pending;
 pub(crate) mod records;
 mod role;
+mod schedule;
 pub(crate) mod search;
 pub(crate) mod setting;
 mod state;
@@ -157,6 +158,11 @@ impl CandidateTable<'_> {
         StateColumns::infer(self).unsampled_sql()
     }
 
+    /// Returns predicates for postponed rows, which the sample of a backlog may have missed.
+    pub(crate) fn postponed_sql(&self) -> Vec<String> {
+        StateColumns::infer(self).postponed_sql(&Clocks::infer(self))
+    }
+
     /// Returns whether any row was sampled.
     pub(crate) fn has_rows(&self) -> bool {
         !self.rows().is_empty()
@@ -181,10 +187,10 @@ impl CandidateTable<'_> {
             LeaseHolder,
             LeaseStart,
         ];
-        let fields = self
-            .fields
-            .iter()
-            .filter(|field| roles.contains(&field.role));
+        let schedules = StateColumns::infer(self).awaited_schedules();
+        let fields = self.fields.iter().filter(|field| {
+            roles.contains(&field.role) || schedules.iter().any(|it| it.index == field.index)
+        });
         fields.map(|field| field.name.as_str()).collect()
     }
 

@@ -1,12 +1,13 @@
 //! Infers the time zone and the unit in which the application writes times.
 
 use super::dialect::SqlFlavour;
-use super::field::{CLOCK_SKEW, SurveyedField, units_per_second};
+use super::field::SurveyedField;
 use super::role::InferredRole;
 use super::setting::Setting;
 use super::syntax::QuerySyntax;
 use super::table::CandidateTable;
 use crate::model::{Zone, ZoneSetting};
+use crate::source::table::schedule::{CLOCK_SKEW, units_per_second};
 use crate::source::table::survey::ColumnKind;
 
 /// A row that is at most this many seconds old in one zone shows that this zone is in use.

@@ -145,6 +145,42 @@ impl SqlFlavour {
         }
     }
 
+    /// Converts a text with a number. Like the next two functions, it gives NULL for an empty text.
+    pub(crate) fn text_to_number(self, column: &str) -> String {
+        format!("CAST(NULLIF({column}, '') AS DECIMAL(20))")
+    }
+
+    /// Converts a text with a timestamp and its offset. Also returns the current time in that form.
+    pub(crate) fn text_to_instant(self, column: &str) -> (String, &'static str) {
+        let target = match self {
+            Self::Postgres => "timestamptz",
+            Self::SqlServer => "datetimeoffset",
+            // A cast ignores the offset on MariaDB, and can fail for a distant time on MySQL.
+            Self::MySql => {
+                let local = self.text_to_local_time(&format!("LEFT({column}, 19)"));
+                let has_offset = format!("SUBSTRING({column}, -6, 1) IN ('+', '-')");
+                let offset = format!("IF({has_offset}, RIGHT({column}, 6), '+00:00')");
+                return (
+                    format!("CONVERT_TZ({local}, {offset}, '+00:00')"),
+                    self.utc_now(),
+                );
+            }
+        };
+        let time = format!("CAST(NULLIF({column}, '') AS {target})");
+        (time, self.instant_now())
+    }
+
+    /// Converts a text with a date, or with a timestamp that has no offset.
+    pub(crate) fn text_to_local_time(self, column: &str) -> String {
+        let target = match self {
+            Self::Postgres => "timestamp",
+            Self::SqlServer => "datetime2",
+            // MySQL would convert the result of NULLIF through an integer.
+            Self::MySql => return format!("CAST({column} AS DATETIME(6))"),
+        };
+        format!("CAST(NULLIF({column}, '') AS {target})")
+    }
+
     pub(crate) fn subtract_minutes(self, time: &str, minutes: i64) -> String {
         match self {
             Self::Postgres => format!("{time} - interval '{minutes} minutes'"),

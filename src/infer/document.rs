@@ -113,6 +113,15 @@ impl<'d> Events<'d> {
         DocumentCondition::parse(&table.unsampled_sql()?).ok()
     }
 
+    /// Returns conditions for postponed events, which the sample of a backlog may have missed.
+    pub(crate) fn postponed(&self) -> Vec<DocumentCondition> {
+        let table = self.tables().into_iter().find(CandidateTable::has_mark);
+        let conditions = table.iter().flat_map(CandidateTable::postponed_sql);
+        conditions
+            .filter_map(|sql| DocumentCondition::parse(&sql).ok())
+            .collect()
+    }
+
     /// Returns the options for the state and the order.
     ///
     /// # Errors

@@ -10,10 +10,15 @@ use super::state::StateColumns;
 
 /// The assumed duration of a lease of which the table records only the start.
 const LEASE_MINUTES: i64 = 5;
+const LONGEST_LEASE_MINUTES: i64 = 30;
 
 impl StateColumns<'_> {
     /// Returns the option for due times and leases, if the table has any.
     pub(super) fn due(&self, clocks: &Clocks) -> Option<Setting> {
+        self.ask_for_schedules(self.due_by_names(clocks), clocks)
+    }
+
+    fn due_by_names(&self, clocks: &Clocks) -> Option<Setting> {
         let table = self.table;
         let summary = "A pending row is sent only when this is true. Until then, later rows with its key overtake it.";
         if let Some(framework) = table.framework
@@ -53,10 +58,6 @@ impl StateColumns<'_> {
             .all(InferredRole::LeaseHolder)
             .filter(|_| !has_lease_time)
             .collect();
-        let mut unclaimed: Vec<_> = holders
-            .iter()
-            .map(|field| Mark::new(table, field).unset_sql())
-            .collect();
         let by_status = self
             .status
             .as_ref()
@@ -65,8 +66,15 @@ impl StateColumns<'_> {
         let claim_time = table.claim_time().filter(|_| is_claimable);
         if let Some(claim_time) = claim_time {
             times.retain(|field| field.index != claim_time.index);
-            unclaimed.extend(by_status);
         }
+        // A worker that releases a row resets its status, but may leave the rest of the claim behind.
+        let unclaimed: Vec<_> = match &by_status {
+            Some(sql) if claim_time.is_some() || !holders.is_empty() => vec![sql.clone()],
+            _ => holders
+                .iter()
+                .map(|field| Mark::new(table, field).unset_sql())
+                .collect(),
+        };
         if times.is_empty() && unclaimed.is_empty() {
             return None;
         }
@@ -75,10 +83,24 @@ impl StateColumns<'_> {
                 true => clock.ago(table, field, LEASE_MINUTES),
                 false => clock.now(table, field),
             };
-            match field.is_nullable {
-                true => format!("({0} IS NULL OR {0} <= {limit})", field.sql),
-                false => format!("{} <= {limit}", field.sql),
+
+            let is_lease = matches!(
+                field.role,
+                InferredRole::LeaseStart | InferredRole::LeaseEnd
+            );
+            let released = by_status
+                .as_ref()
+                .filter(|_| is_lease && !self.postpones_unclaimed_rows(field));
+            let mut alternatives = Vec::from_iter(released.cloned());
+            if field.is_nullable {
+                alternatives.push(format!("{} IS NULL", field.sql));
             }
+
+            let has_passed = format!("{} <= {limit}", field.sql);
+            if alternatives.is_empty() {
+                return has_passed;
+            }
+            format!("({} OR {has_passed})", alternatives.join(" OR "))
         };
         let render = |unclaimed: &[String]| {
             clocks.render(|clock| {
@@ -139,5 +161,13 @@ impl StateColumns<'_> {
                 .explain_all(evidence)
                 .explain_all(clocks.evidence(&compared)),
         )
+    }
+
+    /// Returns whether an unclaimed row has a time that is too far ahead to be left over from a lease.
+    /// The application then also uses the lease to schedule rows.
+    fn postpones_unclaimed_rows(&self, lease: &SurveyedField<'_>) -> bool {
+        let horizon = self.table.survey.clock.now + LONGEST_LEASE_MINUTES * 60;
+        let mut times = self.unmarked_rows().into_iter();
+        times.any(|row| lease.seconds(row).is_some_and(|time| time > horizon))
     }
 }

@@ -8,12 +8,11 @@ use super::role::InferredRole;
 use super::syntax::QuerySyntax;
 use super::words::{CREATED, DELIVERED, TIME, Words};
 use crate::convert::unix_micros;
+use crate::source::table::schedule::{CLOCK_SKEW, StoredTime, units_per_second};
 use crate::source::table::survey::{ColumnKind, SampledRow, SurveyColumn, TableSurvey};
 
 /// Times up to this many seconds after the epoch stand for "never", as 0001-01-01 does.
 pub(super) const ZERO_TIME: i64 = 2 * 24 * 60 * 60;
-/// The tolerated difference between the application's clock and the server's, in seconds.
-pub(super) const CLOCK_SKEW: i64 = 5 * 60;
 
 /// A column and what its name, type and values say about it.
 pub(super) struct SurveyedField<'s> {
@@ -174,6 +173,11 @@ impl<'s> SurveyedField<'s> {
         Some(micros.div_euclid(1_000_000))
     }
 
+    /// Returns the row's value as a time, whatever the column's name and type are.
+    pub(super) fn time(&self, row: &SampledRow) -> Option<StoredTime> {
+        StoredTime::parse(self.value(row)?)
+    }
+
     /// Returns whether the row's time is in the future, both in UTC and in the server's zone.
     pub(super) fn is_future(&self, row: &SampledRow) -> bool {
         let clock = &self.survey.clock;
@@ -194,10 +198,4 @@ impl<'s> SurveyedField<'s> {
         let mut times = self.survey.rows.iter().filter_map(|row| self.seconds(row));
         self.constant_default().as_deref() == Some("0") || times.any(|time| time <= ZERO_TIME)
     }
-}
-
-/// Returns the unit in which a number is a time between 2001 and 2286, if there is one.
-pub(super) fn units_per_second(number: i64) -> Option<i64> {
-    let mut units = [1, 1_000, 1_000_000, 1_000_000_000].into_iter();
-    units.find(|unit| (1_000_000_000..10_000_000_000).contains(&(number / unit)))
 }

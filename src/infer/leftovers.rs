@@ -11,10 +11,9 @@ use super::words::UPDATED;
 use crate::source::table::survey::{ColumnKind, SampledRow};
 
 /// The columns that describe an attempt, and mean nothing once the row is delivered.
-const TRANSIENT: [InferredRole; 6] = [
+const TRANSIENT: [InferredRole; 5] = [
     InferredRole::Error,
     InferredRole::Failed,
-    InferredRole::Due,
     InferredRole::LeaseEnd,
     InferredRole::LeaseStart,
     InferredRole::LeaseHolder,
@@ -31,7 +30,7 @@ impl StateColumns<'_> {
         }
         let delivered = self.delivered_rows();
         let is_cleared = |field: &SurveyedField<'_>| {
-            TRANSIENT.contains(&field.role)
+            (TRANSIENT.contains(&field.role) || self.is_cleared_due_time(field, &delivered))
                 && field.is_nullable
                 && !delivered.is_empty()
                 && delivered.iter().all(|row| field.value(row).is_none())
@@ -43,6 +42,24 @@ impl StateColumns<'_> {
             .map(|field| format!("{} = NULL", field.sql))
             .chain(updated.map(|field| format!("{} = {}", field.sql, clock.now(table, field))))
             .collect()
+    }
+
+    /// Returns whether the column is a due time that a delivered row has evidently had. Otherwise the
+    /// application may write it only rarely, and expect it to stay.
+    fn is_cleared_due_time(&self, field: &SurveyedField<'_>, delivered: &[&SampledRow]) -> bool {
+        let table = self.table;
+        let pending = self.unmarked_rows();
+        let has_time = |row: &&SampledRow| field.value(row).is_some();
+        let is_always_set = field.has_default() && pending.iter().all(has_time);
+
+        // The first attempt may be counted even if it succeeds.
+        let has_retried_row = delivered.iter().any(|row| table.attempts(row) > 1);
+        let is_set_by_failures = pending.iter().any(has_time)
+            && pending
+                .iter()
+                .all(|row| has_time(row) == table.has_failed(row));
+
+        field.role == InferredRole::Due && (is_always_set || has_retried_row && is_set_by_failures)
     }
 
     /// Returns whether the column is the time of the last update, unless the delivered rows show

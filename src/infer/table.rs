@@ -102,6 +102,11 @@ impl<'s> CandidateTable<'s> {
         errors.any(|text| !text.is_empty())
     }
 
+    /// Returns whether the worker has counted an attempt or recorded an error.
+    pub(super) fn has_failed(&self, row: &SampledRow) -> bool {
+        self.attempts(row) > 0 || self.has_error(row)
+    }
+
     /// Returns whether the application has scheduled the row for later.
     pub(super) fn is_scheduled(&self, row: &SampledRow) -> bool {
         self.all(InferredRole::Due)

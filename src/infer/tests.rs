@@ -5,6 +5,7 @@ mod frameworks;
 mod marks;
 mod order;
 mod questions;
+mod schedules;
 mod shapes;
 mod workers;
 

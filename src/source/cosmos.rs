@@ -15,6 +15,7 @@
 //! - `polling` and `database` present a container as a polled table.
 //! - `dead_events` lists, retries and discards dead events.
 //! - `spelling` and `conformity` compare the mapping with documents that `sample` reads.
+//! - `schedule` finds the times that postpone events, for `adopt`.
 //! - `expiry` warns of events that have their own time to live.
 //! - `row_reader` reads published and unpublished events, and `filter` selects them.
 
@@ -49,6 +50,7 @@ mod request;
 mod response;
 mod row_reader;
 mod sample;
+mod schedule;
 mod session;
 mod signature;
 mod spelling;

@@ -7,6 +7,7 @@ mod fetch_size;
 mod ordered_batch;
 mod reader;
 mod row;
+pub(crate) mod schedule;
 mod selection;
 pub(crate) mod survey;
 

@@ -75,7 +75,8 @@ pub(super) async fn survey(
         }
         result => result?,
     };
-    let mut has_more = rows.len() >= SAMPLE_ROWS;
+    let is_partial = rows.len() >= SAMPLE_ROWS;
+    let mut has_more = is_partial;
     let mut seen = HashSet::new();
     survey
         .rows
@@ -93,6 +94,22 @@ pub(super) async fn survey(
             return Ok((survey, Some(note.to_owned())));
         };
         has_more = rows.len() >= SAMPLE_ROWS;
+        survey
+            .rows
+            .extend(rows.into_iter().filter(|row| seen.insert(row.clone())));
+    }
+    if !is_partial {
+        return Ok((survey, None));
+    }
+
+    for predicate in CandidateTable::new(&survey, dialect).postponed_sql() {
+        let Some(rows) = surveyor
+            .sample_matching(&survey, &columns, &predicate)
+            .await?
+        else {
+            let note = "The table is too large to search for postponed rows, so check whether your worker waits for a time that outboxd.poll.due does not test.";
+            return Ok((survey, Some(note.to_owned())));
+        };
         survey
             .rows
             .extend(rows.into_iter().filter(|row| seen.insert(row.clone())));

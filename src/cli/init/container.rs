@@ -197,6 +197,7 @@ async fn sample_events(
     sample
         .documents
         .retain(|it| selection.condition.matches(it));
+    let is_partial = has_more;
     for _ in 0..MAX_SEARCHES {
         let unsampled = Events::new(&sample.documents, &selection.condition, name).unsampled();
         let Some(unsampled) = unsampled.filter(|_| has_more) else {
@@ -205,6 +206,13 @@ async fn sample_events(
         has_more = sample
             .extend(database, &format!("{events} AND {}", unsampled.sql()))
             .await?;
+    }
+    if is_partial {
+        let searches = Events::new(&sample.documents, &selection.condition, name).postponed();
+        for postponed in searches {
+            let condition = format!("{events} AND {}", postponed.sql());
+            sample.extend(database, &condition).await?;
+        }
     }
     Ok((selection, sample.documents))
 }

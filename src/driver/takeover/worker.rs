@@ -9,8 +9,8 @@
 //! - `fingerprint` reduces rows and records to hashes, by which `pairing` matches them.
 //! - `lookalikes` keeps the headers of records that several rows could have caused.
 //! - `comparison` finds the differences within a pair.
-//! - `examination` adds the pending rows as `evidence`, by which `selection`, `mark`, `order` and
-//!   `zones` judge the rest of the mapping. The result is a `verdict`.
+//! - `examination` adds the pending rows as `evidence`, by which `selection`, `schedule`, `mark`,
+//!   `order` and `zones` judge the rest of the mapping. The result is a `verdict`.
 //! - `destinations` only tests whether the topics of delivered rows exist.
 
 mod comparison;
@@ -23,6 +23,7 @@ mod mark;
 mod order;
 mod pairing;
 mod sample;
+mod schedule;
 mod search;
 mod selection;
 #[cfg(test)]

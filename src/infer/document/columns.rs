@@ -5,11 +5,11 @@ use std::collections::HashSet;
 use serde_json::Value;
 use time::OffsetDateTime;
 
-use crate::infer::field::units_per_second;
 use crate::infer::syntax::QuerySyntax;
 use crate::infer::words::{TIME, WordList, Words};
 use crate::model::{ColumnType, PropertyPath, TableName, TypeOid};
 use crate::source::cosmos::{SYSTEM_PROPERTIES, insertion_number, normalise_timestamp};
+use crate::source::table::schedule::units_per_second;
 use crate::source::table::survey::{
     ColumnKind, SAMPLE_VALUE_LENGTH, ServerClock, SurveyColumn, TableSurvey,
 };

@@ -158,6 +158,14 @@ fn expired_claims_are_pending_and_two_marks_are_questions() {
 }
 
 #[test]
+fn future_time_of_a_pending_event_is_a_question() {
+    assert_inferred(
+        json!([{"status": "SENT"}, {"status": "NEW", "releaseAt": "2999-01-01T00:00:00Z"}]),
+        &[("due", "?")],
+    );
+}
+
+#[test]
 fn times_keep_their_form() {
     assert_inferred(
         json!([{"status": "SENT", "processedAt": T2, "createdAt": T1, "nextAttemptAt": null},

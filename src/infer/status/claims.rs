@@ -5,6 +5,7 @@
 use super::{Meaning, PendingDoubt, StatusColumn, Value};
 use crate::infer::definition::compared_values;
 use crate::infer::mark::Mark;
+use crate::infer::role::InferredRole;
 
 impl<'t> StatusColumn<'t> {
     /// Returns the condition for rows that have one of these values, or that are claimed.
@@ -22,13 +23,26 @@ impl<'t> StatusColumn<'t> {
         )
     }
 
-    /// Returns the condition for rows that are not claimed, if a value means that they are.
+    /// Returns the condition for rows that are not claimed, if the status shows that.
     pub(in crate::infer) fn unclaimed_sql(&self) -> Option<String> {
-        let claimed = self.condition(self.with(Meaning::InProgress))?;
+        let Some(claimed) = self.condition(self.with(Meaning::InProgress)) else {
+            return self.released_sql();
+        };
         Some(match self.field.has_nulls() {
             true => format!("({} IS NULL OR NOT ({claimed}))", self.field.sql),
             false => format!("NOT ({claimed})"),
         })
+    }
+
+    /// Returns the condition for pending rows if one has kept the start of the lease under which it
+    /// failed. The value of a claim is then merely missing from the sample.
+    fn released_sql(&self) -> Option<String> {
+        let lease = self.lease_without_value()?;
+        let mut rows = self.pending_values().flat_map(|value| &value.rows);
+        let has_released_row = lease.field.role == InferredRole::LeaseStart
+            && rows.any(|row| lease.is_set(row) && self.table.has_failed(row));
+        self.condition(self.pending_values())
+            .filter(|_| has_released_row)
     }
 
     /// Returns whether a definition lists every value that the column can have.

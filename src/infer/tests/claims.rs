@@ -7,11 +7,22 @@ const SELECTION: &[&str] = &["pending", "due"];
 #[test]
 fn claimed_rows_are_pending_once_their_claim_has_expired() {
     assert_options(SELECTION, "
-        status text, locked_until tz? / sent -; pending -; sending @11 / status IN ('pending', 'sending') / (locked_until IS NULL OR locked_until <= now())
-        status NEW|CLAIMED|DONE, claimed_at tz? / / status IN ('NEW', 'CLAIMED') / (claimed_at IS NULL OR claimed_at <= now() - interval '5 minutes')
+        status text, locked_until tz? / sent -; pending -; sending @11 / status IN ('pending', 'sending') / (NOT (status = 'sending') OR locked_until IS NULL OR locked_until <= now())
+        status NEW|CLAIMED|DONE, claimed_at tz? / / status IN ('NEW', 'CLAIMED') / (NOT (status = 'CLAIMED') OR claimed_at IS NULL OR claimed_at <= now() - interval '5 minutes')
         status NEW|PROCESSING|DONE, updated_at tz / / status IN ('NEW', 'PROCESSING') / (NOT (status = 'PROCESSING') OR updated_at <= now() - interval '5 minutes')
         status text?, picked_at tz / SENT @10; - @10; PICKED @10 / (status IS NULL OR status = 'PICKED') / ((status IS NULL OR NOT (status = 'PICKED')) OR picked_at <= now() - interval '5 minutes')
         sent bool, locked_by text?, updated_at tz / / sent = false / (locked_by IS NULL OR updated_at <= now() - interval '5 minutes')
+    ");
+}
+
+#[test]
+fn released_row_does_not_wait_for_the_rest_of_its_claim() {
+    assert_options(&["due"], "
+        status text, locked_at tz? / SENT @10; PENDING @12; PROCESSING @12 / (NOT (status = 'PROCESSING') OR locked_at IS NULL OR locked_at <= now() - interval '5 minutes')
+        status text, locked_at tz?, tries int / SENT - 0; PENDING @12 1 / (status = 'PENDING' OR locked_at IS NULL OR locked_at <= now() - interval '5 minutes')
+        status NEW|PROCESSING|DONE, locked_by text?, updated_at tz / / (NOT (status = 'PROCESSING') OR updated_at <= now() - interval '5 minutes')
+        status NEW|DONE, locked_at tz?, tries int / NEW @12 1 / (locked_at IS NULL OR locked_at <= now() - interval '5 minutes')
+        status NEW|PROCESSING|DONE, invisible_until tz? / NEW @20 / (invisible_until IS NULL OR invisible_until <= now())
     ");
 }
 

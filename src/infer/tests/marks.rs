@@ -5,11 +5,24 @@ use super::assert_options;
 #[test]
 fn mark_clears_what_no_delivered_row_has() {
     assert_options(&["on.delivered"], "
-        status NEW|SENT, next_attempt_at tz?, last_error text? / SENT - -; NEW @13 x / status = 'SENT', next_attempt_at = NULL, last_error = NULL
+        status NEW|SENT, next_attempt_at tz?, last_error text? / SENT - -; NEW @13 x / status = 'SENT', last_error = NULL
         status NEW|SENT, next_attempt_at tz?, last_error text? / SENT - -; SENT @10 x / status = 'SENT'
         sent bool, locked_by text?, locked_until tz?, tenant text? / t - - - / sent = true, locked_by = NULL, locked_until = NULL
         sent bool, locked_until tz? / f - / sent = true
     ");
+}
+
+#[test]
+fn due_time_is_cleared_only_if_a_delivered_row_has_had_one() {
+    assert_options(
+        &["on.delivered"],
+        "
+        sent_at tz?, not_before tz? / @10 -; - @20 / sent_at = now()
+        sent bool, tries int, not_before tz? / t 2 -; f 0 @20 / sent = true
+        sent bool, tries int, next_at tz? / t 2 -; f 1 @13; f 0 - / sent = true, next_at = NULL
+        sent bool, next_at tz? now() / t -; f @11 / sent = true, next_at = NULL
+    ",
+    );
 }
 
 #[test]

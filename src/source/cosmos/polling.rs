@@ -331,7 +331,10 @@ impl PollSession for Session {
     }
 
     async fn rehearse(&self, _: &TableMapping) -> Result<Rehearsal> {
-        Ok(self.database.outbox().mapping().rehearse())
+        Ok(Rehearsal {
+            untested_schedules: self.database.find_untested_schedules().await?,
+            ..self.database.outbox().mapping().rehearse()
+        })
     }
 
     fn delivered_condition(&self, _: &TableMapping) -> RowCondition {

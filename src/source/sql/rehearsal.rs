@@ -59,6 +59,7 @@ pub(in crate::source) async fn rehearse<D: Inspector>(
         time_tests,
         new_row,
         columns,
+        untested_schedules: Vec::new(),
         order: table.keys.order.clone(),
         has_write_order: table.keys.write_order_after.is_some_and(|count| count > 0),
         implied_options,

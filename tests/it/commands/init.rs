@@ -5,6 +5,7 @@ mod fresh;
 mod placeholders;
 mod questions;
 mod rabbitmq;
+mod schedules;
 mod shapes;
 mod workers;
 

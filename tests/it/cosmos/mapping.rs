@@ -145,13 +145,13 @@ async fn own_time_to_live_is_kept_and_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn adopt_compares_the_mark_and_the_pending_types() {
+async fn adopt_compares_the_mark_the_schedule_and_the_pending_types() {
     let cosmos = MockCosmos::start(1, &[]);
     let event =
         |id: &str, state: &str| json!({"id": id, "OrderId": "A", "kind": id, "state": state});
-    cosmos
-        .insert_documents(&[event("Paid", "SENT"), event("Mailed", "NEW")])
-        .await;
+    let mut events = [event("Paid", "SENT"), event("Mailed", "NEW")];
+    events[1]["releaseAt"] = json!("2999-01-01T00:00:00Z");
+    cosmos.insert_documents(&events).await;
     let mut setup = cosmos.connector_setup();
     for (key, value) in [
         ("outboxd.sink.type", "null"),
@@ -169,7 +169,7 @@ async fn adopt_compares_the_mark_and_the_pending_types() {
     for (mark, is_wrong) in [("c.state = 'SENT'", false), ("c.state = 'DONE'", true)] {
         setup.set("outboxd.poll.on.delivered", mark);
         let output = setup.run_command("adopt", &[]);
-        output.assert_exit(1, &[r#"= "Mailed""#]);
+        output.assert_exit(1, &[r#"= "Mailed""#, "until their releaseAt"]);
         assert_eq!(output.stdout.contains("NOT safe"), is_wrong, "{output}");
     }
 }

@@ -272,3 +272,39 @@ async fn binary_uuids_are_sent_as_the_workers_text() {
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     setup.run_command("audit", &["--all"]).assert_exit(0, &[]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn schedules_in_any_type_are_found_by_their_values() {
+    let server = Server::shared();
+    let database = Database::create(&server).await;
+    let table =
+        "CREATE TABLE outbox (id int AUTO_INCREMENT PRIMARY KEY, payload text, sent_at datetime,
+            fire_at timestamp NULL, wake varchar(40), ring bigint);
+        INSERT INTO outbox (payload, fire_at, wake, ring) VALUES
+            ('past', NOW() - INTERVAL 1 DAY, '2020-01-01T00:00:00.5Z', 1577836800),
+            ('future', NOW() + INTERVAL 1 DAY, NULL, NULL),
+            ('future', NULL, '2999-01-01T00:00:00Z', NULL),
+            ('future', NULL, NULL, UNIX_TIMESTAMP() + 86400)";
+    database.execute(table).await;
+    let (output, setup) = init(&database, &["SELECT, UPDATE ON outbox"], &[]).await;
+    output.assert_error(3, &["until its fire_at or wake or ring?"]);
+
+    let adopt = ["--set", "outboxd.sink.type=stdout"];
+    let file = setup.file.clone().unwrap();
+    let text = std::fs::read_to_string(&file).unwrap();
+    let mut choices = output
+        .stderr
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("possible value: "));
+    let (waits, ignores) = (choices.next().unwrap(), choices.next_back().unwrap());
+
+    std::fs::write(&file, text.replace("<set this line>", ignores)).unwrap();
+    setup
+        .run_command("adopt", &adopt)
+        .assert_exit(1, &["their fire_at", "their wake", "their ring"]);
+
+    std::fs::write(&file, text.replace("<set this line>", waits)).unwrap();
+    let peek = setup.run_command("peek", &[]);
+    peek.assert_exit(0, &["past"]);
+    assert!(!peek.stdout.contains("future"), "{peek}");
+}

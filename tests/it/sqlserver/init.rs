@@ -233,3 +233,38 @@ async fn expired_claim_with_binary_key_is_sent_after_init() {
     );
     mock.assert_no_unknown_statements();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn schedule_with_an_unusual_name_is_found_by_its_values() {
+    let mock = MockSqlServer::start(Vec::new());
+    mock.run(
+        "CREATE TABLE OutboxEvents (Id int IDENTITY PRIMARY KEY, Payload nvarchar(max) NOT NULL, \
+         SentAt datetimeoffset NULL, FireAt datetimeoffset NULL)",
+    );
+    for (payload, days) in [("past", -1), ("future", 1)] {
+        mock.run(&format!(
+            "INSERT INTO OutboxEvents (Payload, FireAt) VALUES ('{payload}', DATEADD(day, {days}, SYSDATETIMEOFFSET()))"
+        ));
+    }
+    let (output, setup) = init(&mock, &[]);
+    output.assert_error(3, &["until its FireAt?"]);
+
+    let file = setup.file.clone().unwrap();
+    let text = std::fs::read_to_string(&file).unwrap();
+    let mut choices = output
+        .stderr
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("possible value: "));
+    let (waits, ignores) = (choices.next().unwrap(), choices.next_back().unwrap());
+
+    std::fs::write(&file, text.replace("<set this line>", ignores)).unwrap();
+    setup
+        .run_command("adopt", &[])
+        .assert_exit(1, &["until their FireAt"]);
+
+    std::fs::write(&file, text.replace("<set this line>", waits)).unwrap();
+    let peek = setup.run_command("peek", &[]);
+    peek.assert_exit(0, &["past"]);
+    assert!(!peek.stdout.contains("future"), "{peek}");
+    mock.assert_no_unknown_statements();
+}

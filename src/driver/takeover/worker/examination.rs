@@ -5,7 +5,9 @@ use std::collections::HashSet;
 use super::evidence::{Queries, WorkerEvidence};
 use super::sample::{SCANNED_BYTES, find_kind_columns};
 use super::verdict::{Reason, WorkerVerdict};
-use super::{TableHistory, WorkerHistory, find_worker_records, mark, order, selection, zones};
+use super::{
+    TableHistory, WorkerHistory, find_worker_records, mark, order, schedule, selection, zones,
+};
 use crate::clock;
 use crate::config::{OnRefusal, PollConfig};
 use crate::model::finding::Finding;
@@ -137,7 +139,7 @@ async fn examine_tables(
             order_by: &order_by,
             verdict: &mut *verdict,
         };
-        let evidence = WorkerEvidence {
+        let mut evidence = WorkerEvidence {
             name: table.name(),
             rehearsal,
             created: table.created(),
@@ -150,6 +152,8 @@ async fn examine_tables(
                 .read_pending(rehearsal.scheduled.as_ref(), &kind_columns)
                 .await?,
         };
+        let postponed = schedule::read_postponed(&evidence, &mut queries).await?;
+        evidence.ready.extend(postponed);
         judge_stranded_rows(&evidence, backlog, &mut queries).await?;
         queries
             .test_selection(&evidence, &table.event_columns().id)
@@ -159,6 +163,7 @@ async fn examine_tables(
         judge_default_mark(&evidence, table, verdict);
         selection::judge(&evidence, verdict);
         selection::judge_kinds(&evidence, relation, &kind_columns, verdict);
+        schedule::judge(&evidence, verdict);
         mark::judge(&evidence, verdict);
         let key = find_shared_key(config, table);
         order::judge(&evidence, key, verdict);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::evidence::WorkerEvidence;
+use super::schedule;
 use super::verdict::WorkerVerdict;
 use crate::model::{MappingOptions, Relation, list_names, quantity};
 use crate::relay::sampler::SampledRow;
@@ -29,8 +30,10 @@ pub(super) fn judge(evidence: &WorkerEvidence<'_>, verdict: &mut WorkerVerdict) 
         ));
     }
 
-    let is_unwanted =
-        |row: &&SampledRow| is_left_behind(evidence, row) && !evidence.is_claimed(row);
+    let is_held_back = schedule::held_back_test(evidence);
+    let is_unwanted = |row: &&SampledRow| {
+        is_left_behind(evidence, row) && !evidence.is_claimed(row) && !is_held_back(row)
+    };
     let ids = list_ids(evidence.ready.iter().filter(is_unwanted));
     if !ids.is_empty() {
         verdict.doubt(format!(

@@ -29,6 +29,9 @@ pub(crate) struct Rehearsal {
     pub(crate) new_row: NewRow,
     /// One entry for each column, or none if the state of an event is not part of its row.
     pub(crate) columns: Vec<ColumnUse>,
+    /// The properties that appear to postpone events which would be sent now. Only a source without
+    /// `columns` reports these, because its rows lack the properties that the mapping does not use.
+    pub(crate) untested_schedules: Vec<String>,
     /// The indexes of the order columns.
     pub(crate) order: Vec<usize>,
     /// Whether rows that tie in a time or a number are sent in the order of their writing.
@@ -144,6 +147,24 @@ impl ColumnUse {
         self.role == ColumnRole::Other
             && self.kind != ColumnKind::Text
             && is_listed(&name, "deleted isdeleted deletedat deletedon")
+    }
+
+    /// Returns whether the column is named like a part of a worker's lease, such as `locked_until`.
+    pub(crate) fn is_lease(&self) -> bool {
+        self.has_word(CLAIM_WORDS) || self.has_word("reserved invisible visibility")
+    }
+
+    /// Returns whether the column appears to be a count of attempts, or the last error.
+    pub(crate) fn counts_failures(&self) -> bool {
+        self.role == ColumnRole::Bookkeeping
+            && !self.is_time()
+            && self.has_word("attempt attempts retry retries tries times error")
+            && !self.has_word("max limit left remaining")
+    }
+
+    fn has_word(&self, list: &str) -> bool {
+        let words = split_words(&self.name);
+        words.iter().any(|word| is_listed(word, list))
     }
 
     /// Returns whether this value says that a worker is busy with the row.

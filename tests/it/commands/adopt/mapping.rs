@@ -79,6 +79,30 @@ async fn other_destination_behind_a_backlog_is_not_safe() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn schedule_behind_a_backlog_is_found_by_its_values() {
+    let (database, mut setup) = outbox_after(
+        "ALTER TABLE outbox ADD release_at timestamptz, ADD wake bigint, ADD starts date;
+         UPDATE outbox SET wake = (type = 'Paid')::int * 1577836800000, starts = current_date + 9",
+    )
+    .await;
+    let pending = "INSERT INTO outbox (type, order_id, payload, starts, release_at, wake)
+        SELECT 'Paid', n, '{}', current_date + 9, CASE n WHEN 1 THEN now() + interval '1 day' END,
+            CASE n WHEN 2 THEN extract(epoch FROM now() + interval '1 day') * 1000 ELSE 0 END
+        FROM generate_series(1, 2100) AS n";
+    database.execute(pending).await;
+    assert_refused(
+        &setup,
+        &["Cannot tell", "until their release_at", "until their wake"],
+    );
+
+    setup.set(
+        "outboxd.poll.due",
+        "(release_at IS NULL OR release_at <= now()) AND wake <= extract(epoch FROM now()) * 1000",
+    );
+    assert_safe(&setup);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn order_within_a_transaction_needs_no_column() {
     let (database, mut setup) = outbox_after(
         "UPDATE outbox SET order_id = (payload->>'n')::int / 4, id = md5(payload->>'n')::uuid,

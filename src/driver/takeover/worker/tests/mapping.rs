@@ -3,7 +3,7 @@
 use super::{record, relation};
 use crate::driver::takeover::worker::evidence::{DeliveredRow, WorkerEvidence};
 use crate::driver::takeover::worker::pairing::PairingOutcome;
-use crate::driver::takeover::worker::{WorkerVerdict, mark, order, selection, zones};
+use crate::driver::takeover::worker::{WorkerVerdict, mark, order, schedule, selection, zones};
 use crate::model::finding::Finding;
 use crate::model::{Column, advice};
 use crate::relay::sampler::SampledRow;
@@ -134,6 +134,7 @@ fn judge(change: fn(&mut Case)) -> Vec<String> {
     let mut verdict = WorkerVerdict::default();
     selection::judge(&evidence, &mut verdict);
     selection::judge_kinds(&evidence, &table, &[], &mut verdict);
+    schedule::judge(&evidence, &mut verdict);
     mark::judge(&evidence, &mut verdict);
     order::judge(&evidence, Some("key"), &mut verdict);
     order::judge_key(&evidence, Some("key"), false, &mut verdict);
@@ -168,6 +169,14 @@ fn right_mapping_is_accepted_despite_a_workers_irregularities() {
     assert_accepted(|case| {
         case.set_pending(CREATED, "2025-01-01 00:00:00");
         case.set_pending(STATUS, "PROCESSING");
+    });
+}
+
+#[test]
+fn mark_must_not_erase_a_time_that_the_application_wrote() {
+    assert_refused("would erase the time", |case| {
+        case.rehearsal.columns[DUE].mark = Some(("NULL".to_owned(), Evaluated::Null));
+        case.set_pending(DUE, "2026-01-01 12:10:00");
     });
 }
 
