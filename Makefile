@@ -213,7 +213,7 @@ test-cosmos:
 
 ## compares outboxd with Debezium, which takes hours
 ## BENCH="--runs 1 --only drain" runs a part; BENCH=--help
-bench: export DEBEZIUM_POSTGRES_VERSION ?= 3.7.1.Final
+bench: export DEBEZIUM_VERSION = $(shell sed -n 's/^DEBEZIUM_VERSION=//p' dev/lib.sh)
 bench:
 	dev/install converter registry network mysql connect-mysql rabbitmq debezium-server $(or $(OUTBOXD_TEST_PG_VERSION),17)
 	cargo bench --bench compare --no-run

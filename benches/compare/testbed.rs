@@ -155,7 +155,7 @@ impl Testbed {
 
     pub fn versions(&self) -> String {
         let version = postgres_version();
-        let debezium = std::env::var("DEBEZIUM_POSTGRES_VERSION");
+        let debezium = std::env::var("DEBEZIUM_VERSION");
         let debezium = debezium.unwrap_or_else(|_| "as in the tests".to_owned());
         if self.network.is_some() {
             return format!(
