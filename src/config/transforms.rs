@@ -24,10 +24,11 @@ use crate::convert::{Expansion, NullMembers};
 use crate::router::{ChainError, ChainStep, Condition, Transform, TransformChain, ValueKind};
 
 /// The options of `ActivateTracingSpan`, which the event router has too.
-pub(super) const TRACING_KEYS: [&str; 3] = [
+pub(super) const TRACING_KEYS: [&str; 4] = [
     "tracing.span.context.field",
     "tracing.operation.name",
     "tracing.with.context.field.only",
+    "tracing.span.context.format",
 ];
 
 /// The reason that an [unused router option](Transforms::is_unused_router_option) has no effect.

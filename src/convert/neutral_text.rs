@@ -106,14 +106,15 @@ mod tests {
     #[test]
     fn both_texts_of_a_document_are_equal_also_as_strings() {
         let mut pairs = recorded_pairs("json-scalars");
-        // Debezium garbles the negative time in this one.
+        // Only the snapshot gives the times in this one a fraction.
         pairs.pop();
         pairs.extend(recorded_pairs("json-text"));
+        pairs.extend(recorded_pairs("json-text-3.6.1"));
         let times = ["2024-03-03T20:06:07.12Z", "2024-03-03T20:06:07.120000Z"];
         let whole_times = ["2024-03-03T20:06:00Z", "2024-03-03T20:06:00.000Z"];
         let expanded = ["[1.0E7,1.5E-7]", "[10000000,1.5E-7]"];
         pairs.extend([times, whole_times, expanded].map(|[a, b]| (a.into(), b.into())));
-        assert_eq!(pairs.len(), 15);
+        assert_eq!(pairs.len(), 21);
         let neutral = |text: &str| String::from_utf8(to_neutral_text(text.as_bytes())).unwrap();
         for (snapshot, binlog) in pairs {
             assert_eq!(neutral(&snapshot), neutral(&binlog));

@@ -15,7 +15,7 @@ impl DebeziumVersion {
     /// The oldest version whose records are known.
     pub(crate) const OLDEST: Self = Self::new(1, 9);
     /// The newest version whose records are known.
-    pub(crate) const LATEST: Self = Self::new(3, 7);
+    pub(crate) const LATEST: Self = Self::new(3, 8);
     /// The version that applies unless one is set. It is part of the envelope, so it must not change.
     pub(crate) const DEFAULT: Self = Self::new(3, 6);
 

@@ -97,9 +97,8 @@ impl Reshape {
             ReshapeKind::ReplaceField(transform) => transform.predict(outline),
             ReshapeKind::HoistField(transform) => transform.predict(outline),
             ReshapeKind::HeaderFrom(transform) => transform.predict(outline),
-            ReshapeKind::InsertField(_) => {}
+            ReshapeKind::InsertField(_) | ReshapeKind::PartitionRouting(_) => {}
             ReshapeKind::ExtractTopic(transform) => transform.predict(outline),
-            ReshapeKind::PartitionRouting(transform) => transform.predict(outline),
         }
         outline.needs_content = true;
         Ok(true)

@@ -51,10 +51,11 @@ impl<'t> TableColumns<'t> {
         let default = default.map(String::as_str);
         let variant = self.facts.variants.get(&described.name);
         let column = Column::of_variant((&column_type, variant), not_null, default, self.modes);
-        let column = column.map_err(|why| TableProblem::Type {
+        let mut column = column.map_err(|why| TableProblem::Type {
             column: described.name.clone(),
             why,
         })?;
+        column.correct_type(&column_type, self.version);
         let is_domain = user_type.is_some_and(|user_type| user_type.is_domain);
         let mut column = match self.default(&described.name) {
             Some(default) if !is_domain => column.with_default(&column_type, default),
@@ -159,6 +160,7 @@ impl<'t> TableColumns<'t> {
         Some(DefaultExpression {
             sql: (self.facts.defaults.get(name)).filter(|_| self.keeps_default(name))?,
             declared_type: &self.facts.column(name)?.column_type,
+            version: self.version,
         })
     }
 

@@ -13,8 +13,8 @@ use super::problem::{TableProblem, TranslateError};
 use super::unrouted::UnroutedTable;
 use super::{Event, EventRow, EventTranslator};
 use crate::model::{
-    Column, LaterColumns, Relation, RelationId, TableFacts, TableKind, TableName, TypeName, TypeNames,
-    TypeOid,
+    Column, LaterColumns, Relation, RelationId, TableFacts, TableKind, TableName, TypeName,
+    TypeNames, TypeOid,
 };
 use crate::router::Plan;
 

@@ -23,6 +23,15 @@ pub fn golden_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
 }
 
+/// The option that selects the version of Debezium.
+pub const VERSION_OPTION: &str = "outboxd.debezium.version";
+
+/// Returns the version of Debezium that made a recording.
+pub fn recorded_version(recording: &Value) -> &str {
+    let version = recording["recorded_with"]["debezium"].as_str();
+    version.expect("missing version of Debezium")
+}
+
 /// Returns the current Unix time in milliseconds.
 pub fn now_millis() -> i64 {
     let elapsed = SystemTime::now()

@@ -58,7 +58,7 @@ const SOURCES_LEGEND: &str = "The sources are the logs (PostgreSQL WAL, SQL Serv
 
 const DEBEZIUM_INTRODUCTION: &str = "# Debezium's and Kafka Connect's options\n\nThis list says what outboxd does with each option. `outboxd explain FILE` shows the same \
      for the options in your file. [outboxd's own options](options.md) are listed separately.\n\n\
-     The defaults are those of Debezium 3.6, Kafka Connect 4.4 and the \
+     The defaults are those of Debezium 3.8, Kafka Connect 4.4 and the \
      Kafka client. In Debezium Server's `application.properties`, the same options are prefixed with `debezium.source.`, \
      `debezium.transforms.`, `debezium.format.` or `debezium.sink.kafka.producer.`.";
 

@@ -74,11 +74,13 @@ pub(super) const ROWS: &[OptionRow] = &[
     connector("inconsistent.schema.handling.mode", "fail", BINLOG, Instead(EVENTS_NEVER_SKIPPED, USE_DEAD_LETTER), "Action to take for a row of a table whose columns are unknown."),
     connector("ddl.parser.type", "default", BINLOG, NoEffect("columns are read from the catalog, not from DDL"), "Parser for DDL statements."),
     connector("resolve.create.table.like.schema", "false", BINLOG, NoEffect("columns are read from the catalog, not from DDL"), "Whether Debezium looks up an unknown table that CREATE TABLE ... LIKE copies."),
+    connector("binlog.metadata.based.schema", "false", BINLOG, NoEffect("outboxd needs no schema history, and uses the column names in the binlog whenever it has them"), "Whether Debezium takes the columns from the binlog instead of its schema history."),
     connector("include.query", "false", BINLOG, NoEffect("the event router does not send the source block, which would contain the statement"), "Whether change events include their SQL statement."),
     connector("min.row.count.to.stream.results", "1000", BINLOG, Better("a snapshot never holds a whole table in memory"), "Size from which a snapshot streams a table's rows."),
 
     // Value representation.
     connector("bigint.unsigned.handling.mode", "long", MYSQL, Honoured, "Representation of BIGINT UNSIGNED values: long, in which values from 2^63 are negative, or precise. If it is not set, outboxd's own mapping sends the number as it is."),
+    connector("real.handling.mode", "double", MYSQL, Overruled("a REAL column has the type that the catalog shows, which is usually DOUBLE"), "Representation of REAL values: double or float."),
     connector("enable.time.adjuster", "true", MYSQL, Honoured, "Whether years below 100 are moved into the range 1970 to 2069. Polling and outboxd's own mapping move them only if this is set."),
 
     outboxd_option("outboxd.binlog.column.names", "", BINLOG, Honoured, "The columns that an outbox had in one transaction, if migrations have made them unknown. The error message gives the value to complete. It applies to that transaction only. Separate several entries with semicolons."),

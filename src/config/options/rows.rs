@@ -29,7 +29,7 @@ pub(in crate::config) static ROWS: &[OptionRow] = &{
     rows
 };
 
-/// All known options. Names and defaults follow Debezium 3.6 (`PostgresConnector.config()`,
+/// All known options. Names and defaults follow Debezium 3.8 (`PostgresConnector.config()`,
 /// `EventRouterConfigDefinition`), Kafka Connect 4.4 and librdkafka 2.16.
 #[expect(clippy::indexing_slicing, reason = "evaluated at compile time")]
 pub static OPTIONS: &[KnownOption] = &{

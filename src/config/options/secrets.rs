@@ -2,13 +2,14 @@
 
 /// Returns whether the key's value may be a secret, such as a password, token or key material.
 pub(in crate::config) fn is_secret(key: &str) -> bool {
-    const SECRET_MARKERS: [&str; 19] = [
+    const SECRET_MARKERS: [&str; 20] = [
         "pass",
         "pwd",
         "secret",
         "jaas",
         "token",
         "credential",
+        "http.authorization",
         "connectionstring",
         "connection.string",
         "key.pem",

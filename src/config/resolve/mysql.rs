@@ -14,6 +14,7 @@ pub(super) use binlog::binlog;
 pub(crate) use url::MySqlUrl;
 
 use super::{ConfigReader, source};
+use crate::config::debezium_version;
 use crate::config::own_mapping::is_own_mapping;
 use crate::config::reload::ReloadableConfig;
 use crate::model::{HostPort, Renewal, TableSelection};
@@ -84,6 +85,7 @@ pub(super) fn options(reader: &mut ConfigReader<'_>, is_polled: bool) -> Option<
         tables,
         unsigned: unsigned?,
         adjusts_years: adjusts_years?,
+        debezium_version: debezium_version::read(reader),
     })
 }
 

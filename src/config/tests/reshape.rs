@@ -312,6 +312,8 @@ fn partition_routing_hashes_the_fields_that_a_change_has() {
         ("c", "after.id", Some(2)),
         ("d", "change.id,change.id,change.missing", Some(4)),
         ("c", "before,missing.id", None),
+        ("d", "after.id", None),
+        ("d", "after.id,before.id", Some(2)),
         ("t", "change.id", None),
         ("h", "ts_ms", None),
     ] {
@@ -319,17 +321,28 @@ fn partition_routing_hashes_the_fields_that_a_change_has() {
         assert_eq!(result.unwrap().unwrap().partition, expected, "{fields}");
     }
 
-    for (operation, fields) in [("d", "after.id"), ("c", "source")] {
-        let result = apply(&mut chain(&routing(fields)), operation);
-        assert!(
-            matches!(result, Err(TransformError::Rejected(_))),
-            "{fields}"
-        );
-    }
+    let result = apply(&mut chain(&routing("source")), "c");
+    assert!(matches!(result, Err(TransformError::Rejected(_))));
 
     let unknown_function = routing("after.id partition.hash.function=murmur3");
     let warnings = file(&unknown_function).warnings().join("\n");
     assert!(warnings.contains("java is used"), "{warnings}");
+}
+
+#[test]
+fn partition_routing_reads_the_key_from_debezium_3_8() {
+    const ROUTING: &str = "PartitionRouting partition.topic.num=5 partition.payload.fields=key.id";
+    for (version, expected) in [("3.7", None), ("3.8", Some(2))] {
+        let transforms = format!("{ROUTING} @{version}");
+        for operation in ["c", "d", "t"] {
+            let record = apply(&mut chain(&transforms), operation).unwrap().unwrap();
+            assert_eq!(record.partition, expected, "{version} {operation}");
+        }
+
+        let warnings = file(&transforms).warnings().join("\n");
+        let is_advised = warnings.contains("set outboxd.debezium.version=3.8");
+        assert_eq!(is_advised, expected.is_none(), "{warnings}");
+    }
 }
 
 /// Cleanup relies on the prediction, so it is compared with the records of many chains.

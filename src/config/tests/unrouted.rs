@@ -19,7 +19,7 @@ const UNWRAP: [(&str, &str); 2] = [
 const UNRELATED: &str = "connector.plugin. tasks. predicates. config.action. transaction.boundary
     debezium. application. quarkus. errors. record.processing. task.management. schema.history.
     database. connection. query.fetch. driver. slot. xmin. lsn. flush. offset. internal.
-    table.ignore.builtin snapshot.isolation. snapshot.locking. snapshot.* incremental. read.only
+    table.filter. table.ignore.builtin snapshot.isolation. snapshot.locking. snapshot.* incremental. read.only
     legacy.snapshot. streaming.delay. include.schema.changes schema.refresh. memory. queue.
     max.batch. poll. retriable. custom. event. executor. statistics. guardrail. signal.
     notification. openlineage. consumer. admin.";
@@ -185,9 +185,9 @@ fn unlisted_router_is_ignored_with_a_warning() {
 
 #[test]
 fn newest_version_is_accepted_but_is_not_the_default() {
-    let config = envelope(&[(VERSION, "3.7.1.Final")]).config();
-    assert_eq!(config.changes.version, DebeziumVersion::new(3, 7));
-    assert_eq!(envelope(&[(VERSION, "3.8")]).warnings().len(), 1);
+    let config = envelope(&[(VERSION, "3.8.0.Final")]).config();
+    assert_eq!(config.changes.version, DebeziumVersion::new(3, 8));
+    assert_eq!(envelope(&[(VERSION, "3.9")]).warnings().len(), 1);
 
     let config = envelope(&[]).config_ignoring_warnings();
     assert_eq!(config.changes.version, DebeziumVersion::new(3, 6));

@@ -146,21 +146,12 @@ fn only_expected_debezium_enum_values_are_rejected() {
         }
     }
     rejected_settings.sort();
-    let expected = ["snapshot.mode=custom", "snapshot.mode=initial_only"];
+    let expected = [
+        "snapshot.mode=custom",
+        "snapshot.mode=initial_only",
+        "time.precision.mode=structured",
+    ];
     assert_eq!(rejected_settings, expected);
-}
-
-/// The generated list is that of Debezium 3.6.
-#[test]
-fn table_covers_the_options_added_in_debezium_3_7() {
-    for (key, default) in [
-        ("connect.keep.alive.max.reconnect.attempts", "0"),
-        ("poll.dispatch.interval.ms", "0"),
-        ("resolve.create.table.like.schema", "false"),
-    ] {
-        let row = options::find(key, Layer::Connector, Some("outbox"));
-        assert!(row.is_some_and(|row| row.is_default(default)), "{key}");
-    }
 }
 
 #[test]

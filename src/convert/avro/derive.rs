@@ -325,7 +325,14 @@ fn push_default(out: &mut Vec<u8>, schema: &Schema, data: &Data) {
                 push_default(out, schema, value);
             });
         }
-        // Array columns have no default.
+        (Kind::Array(element), Data::Array(items)) => {
+            out.push(b'[');
+            for (index, item) in items.iter().enumerate() {
+                json::push_separator(out, index);
+                push_default(out, element, item);
+            }
+            out.push(b']');
+        }
         (_, Data::Null | Data::Array(_) | Data::Map(_) | Data::Struct(_)) => {
             out.extend_from_slice(b"null");
         }

@@ -4,12 +4,14 @@
 use openssl::hash::{MessageDigest, hash};
 
 use super::decimal::declared_scale;
-use super::time::TemporalFormat;
-use super::{Column, HstoreMode, Modes, TypeProblem, UnsupportedType, ValueParser};
-use crate::convert::{Data, Kind, json};
+use super::time::{TemporalFormat, Unit};
+use super::{Column, HstoreMode, Modes, TypeProblem, UnsupportedType, ValueParser, misc};
+use crate::convert::{Data, Kind, Schema, json};
 use crate::model::{ChangeOptions, ColumnType, DebeziumVersion, TypeOid};
 
 const ENUM: &str = "io.debezium.data.Enum";
+/// The version that adds the geometric types, and corrects some others.
+const TYPES_CORRECTED: DebeziumVersion = DebeziumVersion::new(3, 8);
 
 /// The way in which Debezium treats a type (`PostgresValueConverter.schemaBuilder`).
 enum Treatment<'t> {
@@ -26,11 +28,18 @@ impl<'t> Treatment<'t> {
             scalar => (scalar, false),
         };
 
+        let has_geometry = version >= TYPES_CORRECTED && !is_array;
         match scalar {
             ColumnType::BuiltIn { oid, .. } => match *oid {
                 TypeOid(19) => return Self::Unsupported("name"),
                 TypeOid(22) => return Self::Unsupported("int2vector"),
                 TypeOid(30) => return Self::Unsupported("oidvector"),
+                TypeOid(601) if has_geometry => return Self::Unsupported("lseg"),
+                TypeOid(602) if has_geometry => return Self::Unsupported("path"),
+                TypeOid(603) if has_geometry => return Self::Unsupported("box"),
+                TypeOid(604) if has_geometry => return Self::Unsupported("polygon"),
+                TypeOid(628) if has_geometry => return Self::Unsupported("line"),
+                TypeOid(718) if has_geometry => return Self::Unsupported("circle"),
                 TypeOid::BIT if is_array => return Self::Unsupported("bit[]"),
                 TypeOid::TSVECTOR if version < DebeziumVersion::new(3, 3) => return Self::Unknown,
                 TypeOid::MONEY
@@ -79,6 +88,36 @@ impl Column {
         Err(UnsupportedType(problem))
     }
 
+    /// Applies this version's corrections of infinite times and of `bit varying(1)`. It must precede
+    /// [`Self::with_default`].
+    pub(crate) fn correct_type(&mut self, column_type: &ColumnType, version: DebeziumVersion) {
+        if version < TYPES_CORRECTED {
+            return;
+        }
+
+        match (&mut self.parser, column_type) {
+            (ValueParser::Array(element), ColumnType::Array(element_type)) => {
+                element.correct_type(element_type, version);
+            }
+            (ValueParser::Time(format), _) => match *format {
+                TemporalFormat::Days => *format = TemporalFormat::SaturatingDays,
+                TemporalFormat::Timestamp(unit) if unit != Unit::Milliseconds => {
+                    *format = TemporalFormat::SaturatingTimestamp(unit);
+                }
+                _ => {}
+            },
+            (ValueParser::Bit, ColumnType::BuiltIn { oid, .. }) if *oid == TypeOid::VARBIT => {
+                let optional = self.schema.optional;
+                self.schema = Schema {
+                    optional,
+                    ..misc::bits_schema(1)
+                };
+                self.parser = ValueParser::Bits;
+            }
+            _ => {}
+        }
+    }
+
     /// Gives the column the schema and format that it has in this version's change events.
     pub(crate) fn adapt_to(&mut self, version: DebeziumVersion) {
         if version.major < 2 && self.schema.is_named(ENUM) {
@@ -104,10 +143,11 @@ impl Column {
     }
 
     /// Makes an array's elements required if their type is one for which Debezium allows no NULL.
-    pub(crate) fn require_elements(&mut self) {
+    pub(crate) fn require_elements(&mut self, version: DebeziumVersion) {
         if let ValueParser::Array(element) = &mut self.parser {
             let schema = &mut element.schema;
-            if schema.is_named(ENUM) || schema.is_named("io.debezium.data.Tsvector") {
+            let is_required_enum = schema.is_named(ENUM) && version < TYPES_CORRECTED;
+            if is_required_enum || schema.is_named("io.debezium.data.Tsvector") {
                 schema.optional = false;
                 self.schema.kind = Kind::Array(schema.clone().into());
             }

@@ -4,11 +4,13 @@
 //! yields a placeholder for the type, and anything else yields the first quoted text or, failing
 //! that, the whole expression. The results are recorded in `tests/golden/recordings/defaults-*`.
 
+use std::borrow::Cow;
+
 use super::Column;
 use super::decimal::declared_scale;
 use crate::convert::calendar::UtcDateTime;
 use crate::convert::{Data, Decimal};
-use crate::model::{ColumnType, TypeOid};
+use crate::model::{ColumnType, DebeziumVersion, TypeOid};
 
 /// The characters that `.` does not match in a Java pattern.
 const LINE_TERMINATORS: [char; 5] = ['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}'];
@@ -21,6 +23,9 @@ const CURRENT_TIMES: [&str; 5] = [
     "localtimestamp",
 ];
 
+/// The version from which arrays have defaults, and quoted text is read to its end.
+const LITERALS_CORRECTED: DebeziumVersion = DebeziumVersion::new(3, 8);
+
 /// A column's current default.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DefaultExpression<'e> {
@@ -28,6 +33,8 @@ pub(crate) struct DefaultExpression<'e> {
     pub(crate) sql: &'e str,
     /// The column's current type, which may differ from its type in the stream.
     pub(crate) declared_type: &'e ColumnType,
+    /// The version of Debezium that interprets the expression.
+    pub(crate) version: DebeziumVersion,
 }
 
 /// A group of types whose literals have the same meaning. Other types have no schema default.
@@ -104,6 +111,11 @@ impl DefaultExpression<'_> {
 
     /// Returns the default in the text format of `column_type`.
     fn value_text(self, column_type: &ColumnType) -> Option<String> {
+        let is_corrected = self.version >= LITERALS_CORRECTED;
+        if is_corrected && is_text_array(column_type) && is_text_array(self.declared_type) {
+            return plain_array(self.sql).map(str::to_owned);
+        }
+
         let (family, declared) = (Family::of(column_type)?, Family::of(self.declared_type)?);
         let is_call = is_function_call(self.sql);
         // A literal says nothing about the column as it was before a change to an unrelated type.
@@ -114,10 +126,14 @@ impl DefaultExpression<'_> {
             let (label, _) = self.sql.rsplit_once("::")?;
             return Some(label.strip_prefix('\'')?.strip_suffix('\'')?.to_owned());
         };
-        let text = match is_call {
-            true => placeholder(family, oid),
-            false => literal(self.sql)?,
+        let text: Cow<'_, str> = if is_call {
+            placeholder(family, oid).into()
+        } else if is_corrected && self.sql.contains('\'') {
+            first_quoted_text(self.sql)?.into()
+        } else {
+            literal(self.sql)?.into()
         };
+        let text = text.as_ref();
         match (family, oid) {
             (_, TypeOid::INT2) => text.parse::<i16>().ok().map(|number| number.to_string()),
             (_, TypeOid::INT4) => text.parse::<i32>().ok().map(|number| number.to_string()),
@@ -169,6 +185,42 @@ fn literal(sql: &str) -> Option<&str> {
     })
 }
 
+/// Returns the text of the first quoted constant, in which a quote is doubled.
+fn first_quoted_text(sql: &str) -> Option<String> {
+    let (_, mut rest) = sql.split_once('\'')?;
+    let mut parts = Vec::new();
+    loop {
+        let (part, after_quote) = rest.split_once('\'')?;
+        parts.push(part);
+        match after_quote.strip_prefix('\'') {
+            Some(continuation) => rest = continuation,
+            None => return Some(parts.join("'")),
+        }
+    }
+}
+
+fn is_text_array(column_type: &ColumnType) -> bool {
+    let ColumnType::Array(element) = column_type else {
+        return false;
+    };
+    matches!(
+        **element,
+        ColumnType::BuiltIn {
+            oid: TypeOid::TEXT | TypeOid::VARCHAR,
+            ..
+        }
+    )
+}
+
+/// Returns the text of a constant such as `'{a,b}'::text[]`, unless an element is quoted, nested or NULL.
+fn plain_array(sql: &str) -> Option<&str> {
+    let (text, cast) = sql.strip_prefix('\'')?.split_once("'::")?;
+    let elements = text.strip_prefix('{')?.strip_suffix('}')?;
+
+    let is_plain = |element: &str| element != "NULL" && !element.contains(['\'', '"', '{']);
+    (cast.ends_with("[]") && elements.split(',').all(is_plain)).then_some(text)
+}
+
 /// Returns a number with the column's scale, or `None` if it would have to be rounded.
 fn rescale(text: &str, modifier: i32) -> Option<String> {
     let number: Decimal = text.parse().ok()?;
@@ -201,6 +253,19 @@ mod tests {
     }
 
     #[test]
+    fn array_has_a_default_from_debezium_3_8() {
+        let declared_type = &ColumnType::Array(Box::new(built_in(TypeOid::TEXT)));
+        for (minor, expected) in [(6, None), (7, None), (8, Some("{a,b}"))] {
+            let default = DefaultExpression {
+                sql: "'{a,b}'::text[]",
+                declared_type,
+                version: DebeziumVersion::new(3, minor),
+            };
+            assert_eq!(default.value_text(declared_type).as_deref(), expected);
+        }
+    }
+
+    #[test]
     fn literal_of_unrelated_current_type_is_not_applied_to_older_rows() {
         let (text, varchar) = (TypeOid::TEXT, TypeOid::VARCHAR);
         let zeros = "00000000-0000-0000-0000-000000000000";
@@ -218,7 +283,11 @@ mod tests {
             ),
         ] {
             let declared_type = &built_in(current);
-            let default = DefaultExpression { sql, declared_type };
+            let default = DefaultExpression {
+                sql,
+                declared_type,
+                version: DebeziumVersion::DEFAULT,
+            };
             let actual = default.value_text(&built_in(former));
             assert_eq!(actual.as_deref(), expected, "{sql}");
         }
@@ -235,7 +304,11 @@ mod tests {
             (TypeOid::TEXT, "'infinity'::text", false),
         ] {
             let declared_type = &built_in(oid);
-            let default = DefaultExpression { sql, declared_type };
+            let default = DefaultExpression {
+                sql,
+                declared_type,
+                version: DebeziumVersion::DEFAULT,
+            };
             assert_eq!(default.differs_from_debezium(), expected, "{sql}");
         }
     }

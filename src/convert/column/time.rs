@@ -12,6 +12,8 @@ const NEGATIVE_INFINITY: i64 = -9_223_372_036_832_400_000;
 /// Unix epoch in 32-bit arithmetic.
 const INFINITE_DAY: i64 = -2_147_472_692;
 const NEGATIVE_INFINITE_DAY: i64 = -2_147_472_691;
+/// The day of 21 June 5877611, which Debezium 3.8 sends for an infinite date.
+const LAST_DAY: i64 = 2_146_033_979;
 /// PostgreSQL's maximum time precision, which applies if the column has no type modifier.
 const MAX_PRECISION: u8 = 6;
 
@@ -20,6 +22,8 @@ const MAX_PRECISION: u8 = 6;
 pub(in crate::convert) enum TemporalFormat {
     /// A date in days since the Unix epoch.
     Days,
+    /// Like `Days`, but infinity is later than every date.
+    SaturatingDays,
     /// A date in ISO 8601.
     IsoDate,
     /// A time of day, in the given unit since midnight.
@@ -30,6 +34,8 @@ pub(in crate::convert) enum TemporalFormat {
     ZonedTime,
     /// A timestamp, in the given unit since the Unix epoch.
     Timestamp(Unit),
+    /// Like `Timestamp`, but the infinities are the limits of 64 bits.
+    SaturatingTimestamp(Unit),
     /// A timestamp in ISO 8601.
     IsoTimestamp,
     /// A UTC timestamp in ISO 8601 with the given number of fractional digits.
@@ -164,14 +170,19 @@ impl TemporalFormat {
         let invalid_format = || ConvertError::invalid_format("date or time");
         match (self, text) {
             (Self::Days, "infinity") => return Ok(Data::Integer(INFINITE_DAY)),
-            (Self::Days, "-infinity") => return Ok(Data::Integer(NEGATIVE_INFINITE_DAY)),
+            (Self::SaturatingDays, "infinity") => return Ok(Data::Integer(LAST_DAY)),
+            (Self::Days | Self::SaturatingDays, "-infinity") => {
+                return Ok(Data::Integer(NEGATIVE_INFINITE_DAY));
+            }
             (Self::Timestamp(_), "infinity") => return Ok(Data::Integer(INFINITY)),
             (Self::Timestamp(_), "-infinity") => return Ok(Data::Integer(NEGATIVE_INFINITY)),
+            (Self::SaturatingTimestamp(_), "infinity") => return Ok(Data::Integer(i64::MAX)),
+            (Self::SaturatingTimestamp(_), "-infinity") => return Ok(Data::Integer(i64::MIN)),
             (_, "infinity" | "-infinity") => return Ok(text.into()),
             _ => {}
         }
         Ok(match self {
-            Self::Days => {
+            Self::Days | Self::SaturatingDays => {
                 Data::Integer(calendar::parse_epoch_days(text).ok_or_else(invalid_format)?)
             }
             Self::IsoDate => {
@@ -193,7 +204,7 @@ impl TemporalFormat {
                 let nanos = (local - offset).rem_euclid(NANOS_PER_DAY);
                 Data::Text(format!("{}Z", calendar::format_time_of_day(nanos, None)))
             }
-            Self::Timestamp(unit) => {
+            Self::Timestamp(unit) | Self::SaturatingTimestamp(unit) => {
                 let timestamp = UtcDateTime::parse(text).ok_or_else(invalid_format)?;
                 // Debezium also returns null for out-of-range values.
                 unit.convert_timestamp(timestamp)

@@ -27,6 +27,7 @@ impl Column {
         match (variant, &self.parser) {
             (TypeVariant::Year, _) => rename("io.debezium.time.Year"),
             (TypeVariant::Set, _) => rename("io.debezium.data.EnumSet"),
+            (TypeVariant::Int8, _) => self.schema.kind = Kind::Int8,
             (TypeVariant::UnsignedAsLong, _) => self.parser = ValueParser::Unsigned,
             (TypeVariant::UnsignedAsDecimal, _) => {
                 let (schema, format) =

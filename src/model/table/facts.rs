@@ -41,6 +41,8 @@ pub struct TableFacts {
 /// How another database's type differs from the PostgreSQL type whose text format it shares.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum TypeVariant {
+    /// An integer of one byte.
+    Int8,
     /// An unsigned 64-bit integer, whose upper half wraps to negative numbers.
     UnsignedAsLong,
     /// An unsigned 64-bit integer that is sent as a decimal.

@@ -33,11 +33,6 @@ pub(crate) enum ReshapeError {
     )]
     NoTopic,
     #[error(
-        "the record's \"{0}\" is null; begin the field's path with change, which selects the row that the \
-         operation has"
-    )]
-    NullStruct(Arc<str>),
-    #[error(
         "the field \"{0}\" is not a single value, so its hash is not known; select a field such as a text or a \
          number"
     )]

@@ -1,4 +1,4 @@
-//! Debezium's `PartitionRouting`, which derives the partition from fields of the change envelope.
+//! Debezium's `PartitionRouting`, which derives the partition from fields of the change envelope or the key.
 
 mod hash;
 
@@ -7,9 +7,8 @@ use std::sync::Arc;
 
 use super::error::ReshapeError;
 use super::fields::{NullFields, find_field};
-use crate::convert::{Data, Kind, Schema};
-use crate::router::outline::{Outline, ValueKind};
-use crate::router::record::ConnectRecord;
+use crate::convert::{Data, Schema};
+use crate::router::record::{ConnectRecord, Part};
 pub(crate) use hash::HashFunction;
 
 /// The name in a path that stands for `before` in a delete, and otherwise for `after`.
@@ -20,26 +19,31 @@ type TypedValue<'v> = (&'v Schema, &'v Data);
 
 #[derive(Debug, Clone)]
 pub(crate) struct PartitionRouting {
-    /// The paths of the fields, as names that are separated by dots.
-    pub(crate) paths: Vec<Arc<str>>,
+    /// The paths of the envelope's fields, as names that are separated by dots.
+    pub(crate) value_paths: Vec<Arc<str>>,
+    /// The paths of the key's fields.
+    pub(crate) key_paths: Vec<Arc<str>>,
     pub(crate) partition_count: NonZeroU32,
     pub(crate) function: HashFunction,
 }
 
 impl PartitionRouting {
     pub(super) fn apply(&self, record: &mut ConnectRecord) -> Result<(), ReshapeError> {
-        let value = &record.value;
-        let is_change = value.is_envelope() && !value.data.is_null();
-        let Some(schema) = value.schema.as_deref().filter(|_| is_change) else {
+        if !record.value.is_envelope() && !record.value.data.is_null() {
             return Ok(());
-        };
+        }
 
         let mut sum: Option<i32> = None;
-        for path in &self.paths {
-            if let Some((schema, data)) = find_value((schema, &value.data), path)? {
-                let hash = self.function.hash(schema, data);
-                let hash = hash.ok_or_else(|| ReshapeError::Unhashable(Arc::clone(path)))?;
-                sum = Some(sum.unwrap_or(0).wrapping_add(hash));
+        for (part, paths) in [
+            (&record.key, &self.key_paths),
+            (&record.value, &self.value_paths),
+        ] {
+            for path in paths {
+                if let Some((schema, data)) = find_value(part, path) {
+                    let hash = self.function.hash(schema, data);
+                    let hash = hash.ok_or_else(|| ReshapeError::Unhashable(Arc::clone(path)))?;
+                    sum = Some(sum.unwrap_or(0).wrapping_add(hash));
+                }
             }
         }
 
@@ -50,37 +54,24 @@ impl PartitionRouting {
         }
         Ok(())
     }
-
-    pub(super) fn predict(&self, outline: &mut Outline) {
-        let reads_new_row = self.paths.iter().any(|path| path.starts_with("after"));
-        outline.is_uncertain |= outline.value == ValueKind::Delete && reads_new_row;
-    }
 }
 
-/// Returns the value at a path, or `None` if it is null or the envelope has no such field.
-fn find_value<'v>(
-    envelope: TypedValue<'v>,
-    path: &str,
-) -> Result<Option<TypedValue<'v>>, ReshapeError> {
+/// Returns the value at a path, unless the part lacks that field or the path meets a null.
+fn find_value<'p>(part: &'p Part, path: &str) -> Option<TypedValue<'p>> {
+    let root = (part.schema.as_deref()?, &part.data);
     let mut names = path.split('.').map(str::trim);
-    let last_name = names.next_back().unwrap_or_default();
+    let last_name = names.next_back()?;
 
-    let mut parent = envelope;
+    let mut parent = root;
     for name in names {
         let name = match name {
-            CHANGED_ROW if is_delete(envelope) => "before",
+            CHANGED_ROW if is_delete(root) => "before",
             CHANGED_ROW => "after",
             name => name,
         };
-        parent = match read_field(parent, name) {
-            Some((schema, Data::Null)) if matches!(schema.kind, Kind::Struct(_)) => {
-                return Err(ReshapeError::NullStruct(name.into()));
-            }
-            Some(field) => field,
-            None => return Ok(None),
-        };
+        parent = read_field(parent, name)?;
     }
-    Ok(read_field(parent, last_name).filter(|(_, data)| !data.is_null()))
+    read_field(parent, last_name).filter(|(_, data)| !data.is_null())
 }
 
 fn is_delete(envelope: TypedValue<'_>) -> bool {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use secrecy::SecretString;
 
-use crate::model::{Renewal, TableSelection};
+use crate::model::{DebeziumVersion, Renewal, TableSelection};
 pub(crate) use crate::tls::Pem;
 
 /// Connection and table selection options for MySQL or MariaDB.
@@ -32,10 +32,17 @@ pub(crate) struct MySqlOptions {
     pub(crate) unsigned: UnsignedMode,
     /// Whether years below 100 are moved into 1970 to 2069 (`enable.time.adjuster`).
     pub(crate) adjusts_years: bool,
+    /// The version of Debezium whose values are sent.
+    pub(crate) debezium_version: DebeziumVersion,
 }
 
 impl MySqlOptions {
     pub(crate) const DEFAULT_PORT: u16 = 3306;
+
+    /// Returns whether a signed TINYINT has 8 bits, and a double in a JSON document its fewest digits.
+    pub(crate) fn follows_debezium_3_8(&self) -> bool {
+        self.debezium_version >= DebeziumVersion::new(3, 8)
+    }
 
     /// Describes the source's location, such as "database claims at db.example.com".
     pub(crate) fn location(&self) -> String {
@@ -99,6 +106,7 @@ impl MySqlOptions {
             tables: TableSelection::new(tables),
             unsigned: UnsignedMode::Wrapped,
             adjusts_years: true,
+            debezium_version: DebeziumVersion::DEFAULT,
         }
     }
 }

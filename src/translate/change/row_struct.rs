@@ -72,7 +72,7 @@ impl RowStruct {
 
         // A key keeps an excluded column, but Debezium does not look it up in the catalog.
         let mut column = columns.column_for(converter, index)?;
-        column.require_elements();
+        column.require_elements(options.version);
         if !is_listed(&columns.relation.table, column_name, options)? {
             column.remove_constraints();
         }

@@ -119,6 +119,10 @@ impl Case {
         setup.worker = Some(WORKER.to_owned());
         // Handshakes would be a large part of a case, and the other tests use TLS.
         setup.set("database.ssl.mode", "disabled");
+        setup.set(
+            compare::VERSION_OPTION,
+            compare::recorded_version(&self.recording),
+        );
         let connector = &self.recording["connector"];
         for (key, value) in connector.as_object().expect("missing connector") {
             match text(value).strip_prefix(RECORDED_REGISTRY) {

@@ -1,8 +1,11 @@
 //! Parses `PartitionRouting`.
 
 use std::num::NonZeroU32;
+use std::sync::Arc;
 
 use super::options::TransformOptions;
+use crate::config::debezium_version;
+use crate::model::DebeziumVersion;
 use crate::router::reshape::{HashFunction, PartitionRouting, ReshapeKind};
 
 const FIELDS: &str = "partition.payload.fields";
@@ -10,16 +13,52 @@ const COUNT: &str = "partition.topic.num";
 const FUNCTION: &str = "partition.hash.function";
 pub(super) const OPTIONS: &[&str] = &[FIELDS, COUNT, FUNCTION];
 
+const KEY_PATHS_ADDED: DebeziumVersion = DebeziumVersion::new(3, 8);
+
 pub(super) fn read(options: &mut TransformOptions<'_, '_>) -> Option<ReshapeKind> {
     let paths = options.required_list(FIELDS);
     let partition_count = read_count(options);
     let function = read_function(options);
 
+    let mut value_paths = paths?;
+    let key_paths = take_key_paths(options, &mut value_paths);
     Some(ReshapeKind::PartitionRouting(PartitionRouting {
-        paths: paths?,
+        value_paths,
+        key_paths,
         partition_count: partition_count?,
         function,
     }))
+}
+
+/// Removes the paths that begin with `key`, and returns the rest of each. Earlier versions look for
+/// them in the envelope, which has no such field.
+fn take_key_paths(
+    options: &mut TransformOptions<'_, '_>,
+    paths: &mut Vec<Arc<str>>,
+) -> Vec<Arc<str>> {
+    let within_key = |path: &Arc<str>| {
+        let (first_name, rest) = path.split_once('.')?;
+        (first_name.trim() == "key").then(|| Arc::<str>::from(rest))
+    };
+    let key_paths: Vec<_> = paths.iter().filter_map(within_key).collect();
+
+    let version = debezium_version::read(options.reader);
+    if version >= KEY_PATHS_ADDED {
+        paths.retain(|path| within_key(path).is_none());
+        return key_paths;
+    }
+
+    if !key_paths.is_empty() {
+        let message = format!("a path that begins with key is left out, as in Debezium {version}");
+        let remedy = format!(
+            "if outboxd replaces Debezium {KEY_PATHS_ADDED} or later, set {}={KEY_PATHS_ADDED}; otherwise remove \
+             the path",
+            DebeziumVersion::OPTION
+        );
+        let key = options.key(FIELDS);
+        options.reader.warning(&key, message, remedy);
+    }
+    Vec::new()
 }
 
 fn read_count(options: &mut TransformOptions<'_, '_>) -> Option<NonZeroU32> {

@@ -20,6 +20,7 @@ pub(super) const LOGICAL_TABLE: &[&str] = &[
     "key.field.replacement",
     "schema.name.adjustment.mode",
     "logical.table.cache.size",
+    "logical.destination.cache.size",
 ];
 pub(super) const LOGICAL_TOPIC: &[&str] = &[
     "topic.regex",

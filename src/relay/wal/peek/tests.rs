@@ -221,7 +221,10 @@ fn read_stored_cases(file: &str, dir: &str) -> Vec<(StoredCase, Value)> {
     let load = |line: &str| {
         let case: StoredCase = serde_json::from_str(line).unwrap();
         let recording = read(&format!("{dir}/{}.json", case.name));
-        (case, serde_json::from_str(&recording).unwrap())
+        let mut recording: Value = serde_json::from_str(&recording).unwrap();
+        let version = Value::from(compare::recorded_version(&recording));
+        recording["connector"][compare::VERSION_OPTION] = version;
+        (case, recording)
     };
     let cases: Vec<_> = read(file).lines().map(load).collect();
     assert!(!cases.is_empty(), "{file} is empty");

@@ -78,6 +78,13 @@ impl RowDecoder {
         })
     }
 
+    /// Has the doubles in JSON documents written with their fewest digits.
+    pub(crate) fn shorten_json_doubles(&mut self) {
+        for column in &mut self.columns {
+            column.json_doubles = json::JsonDoubles::Shortest;
+        }
+    }
+
     /// Passes to `visit` each row that is an event: an inserted one, or as in Debezium one whose
     /// primary key has changed. `body` starts with the number of columns.
     pub(crate) fn decode(

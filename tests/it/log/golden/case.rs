@@ -4,7 +4,9 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::compare::{Actual, Expected, Outcome, WORKER, now_millis};
+use super::compare::{
+    Actual, Expected, Outcome, VERSION_OPTION, WORKER, now_millis, recorded_version,
+};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::services::{Services, postgres_version};
@@ -181,6 +183,7 @@ impl Case {
         setup.worker = Some(WORKER.to_owned());
         // Handshakes would be a large part of a case, and the other tests use TLS.
         setup.set("database.sslmode", "disable");
+        setup.set(VERSION_OPTION, recorded_version(&self.recording));
         setup.connector.remove("publication.autocreate.mode");
         let connector = self.recording["connector"]
             .as_object()

@@ -1,18 +1,11 @@
 //! Compares change envelopes, flat rows and field transforms with recordings of Debezium.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
-
 use super::case::Case;
 use super::compare::{self, Expected};
 use super::{avro, golden_dir, run_concurrently, selected_cases, varying};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
-
-/// The version whose records outboxd sends by default.
-const DEFAULT_VERSION: &str = "3.6.1.Final";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn output_matches_recorded_changes() {
@@ -36,10 +29,6 @@ async fn replay(name: &str) -> Option<String> {
     let is_avro = case.recording["subjects"].is_object();
 
     let mut setup = case.recorded_setup(&database);
-    let version = case.recording["recorded_with"]["debezium"].as_str();
-    if let Some(version) = version.filter(|version| *version != DEFAULT_VERSION) {
-        setup.set("outboxd.debezium.version", version);
-    }
     if is_avro {
         avro::use_shared_registry(&mut setup);
     }
@@ -51,7 +40,6 @@ async fn replay(name: &str) -> Option<String> {
 
     let mut actual = case.run_with(&setup, &database, &prefix).await;
     let mut recording = case.recording;
-    correct_keys(&mut recording);
     varying::mask_records(&mut actual.records, &database.name);
     varying::mask_recording(&mut recording);
 
@@ -59,16 +47,6 @@ async fn replay(name: &str) -> Option<String> {
         return avro::find_difference(&recording, actual, &prefix).await;
     }
     compare::difference(&Expected::from_recording(&recording), &actual)
-}
-
-/// Replaces the keys that Debezium sent by mistake.
-fn correct_keys(recording: &mut Value) {
-    for record in recording["records"].as_array_mut().unwrap() {
-        let text = record["correct_key"]["text"].as_str();
-        if let Some(key) = text.map(|text| STANDARD.encode(text)) {
-            record["key"] = key.into();
-        }
-    }
 }
 
 fn topic_prefix(case: &Case) -> &str {

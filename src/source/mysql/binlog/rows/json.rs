@@ -30,11 +30,25 @@ const STRING: u8 = 12;
 /// A value of an SQL type that JSON lacks.
 const OPAQUE: u8 = 15;
 
-pub(super) fn write(text: &mut String, document: &[u8]) -> Result<(), Inconvertible> {
+/// How a double is written for which Java would use an exponent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum JsonDoubles {
+    /// With all digits of its binary value, as before Debezium 3.8.
+    Exact,
+    /// With the fewest digits that identify it, unless it is an integer.
+    Shortest,
+}
+
+pub(super) fn write(
+    text: &mut String,
+    document: &[u8],
+    doubles: JsonDoubles,
+) -> Result<(), Inconvertible> {
     text.reserve(document.len());
     let mut writer = Writer {
         text,
         unread: document.len(),
+        doubles,
     };
     let written = (document.split_first()).and_then(|(kind, value)| writer.value(*kind, value, 0));
     written.ok_or("it is not a valid JSON document in UTF-8")
@@ -45,6 +59,7 @@ struct Writer<'t> {
     /// The number of bytes that may still be read. Offsets that refer to the same bytes again and
     /// again therefore cannot inflate a document.
     unread: usize,
+    doubles: JsonDoubles,
 }
 
 impl Writer<'_> {
@@ -63,7 +78,7 @@ impl Writer<'_> {
             UINT32 => push_digits(text, fields.u32()?.into(), 1),
             INT64 => push_signed(text, i64::from_le_bytes(fields.array()?)),
             UINT64 => push_digits(text, u64::from_le_bytes(fields.array()?), 1),
-            DOUBLE => push_double(text, f64::from_le_bytes(fields.array()?))?,
+            DOUBLE => push_double(text, f64::from_le_bytes(fields.array()?), self.doubles)?,
             OPAQUE => self.opaque(fields.u8()?, take_sized(&mut fields)?)?,
             _ => return None,
         }
@@ -200,17 +215,25 @@ fn find_escaped(bytes: &[u8]) -> Option<usize> {
     Some(8 * words.len() + index)
 }
 
-/// Writes a double as Java does, except that a number that would have an exponent there is expanded
-/// exactly.
-fn push_double(text: &mut String, number: f64) -> Option<()> {
+/// Writes a double as Java does, but without an exponent.
+fn push_double(text: &mut String, number: f64, doubles: JsonDoubles) -> Option<()> {
     if number == 0.0 || (1e-3..1e7).contains(&number.abs()) {
         return push_shortest(text, number);
     }
+    number.is_finite().then_some(())?;
+
+    if doubles == JsonDoubles::Shortest {
+        if number.fract() != 0.0 {
+            return write!(text, "{number}").ok();
+        }
+        let digits = usize::from(number.abs() < 1e15);
+        return write!(text, "{number:.digits$}").ok();
+    }
+
     // A fraction has as many decimal digits as binary ones.
     let exponent = (number.to_bits() >> 52 & 0x7ff).max(1);
     let zeros = u64::from(number.to_bits().trailing_zeros().min(52));
     let digits = 1075_u64.saturating_sub(exponent + zeros) as usize;
-    number.is_finite().then_some(())?;
     write!(text, "{number:.digits$}").ok()
 }
 

@@ -125,7 +125,7 @@ fn doubles_have_javas_digits() {
         (f64::from(997.6973_f32), "997.6973266601562"),
     ] {
         let (document, mut text) = ([&[11][..], &number.to_le_bytes()].concat(), String::new());
-        json::write(&mut text, &document).unwrap();
+        json::write(&mut text, &document, json::JsonDoubles::Exact).unwrap();
         assert_eq!(text, expected);
     }
 }
@@ -137,7 +137,7 @@ fn escapes_are_found_at_every_offset() {
             let string = format!("{}{special}ü{special}", "a".repeat(offset));
             let document = [&[12, string.len() as u8], string.as_bytes()].concat();
             let mut text = String::new();
-            json::write(&mut text, &document).unwrap();
+            json::write(&mut text, &document, json::JsonDoubles::Exact).unwrap();
             assert_eq!(text, Json::String(string).to_string());
         }
     }
@@ -147,7 +147,7 @@ fn escapes_are_found_at_every_offset() {
 fn document_that_refers_to_itself_is_rejected() {
     // An array whose two elements are the array itself.
     let document = [2, 2, 0, 10, 0, 2, 0, 0, 2, 0, 0];
-    assert!(json::write(&mut String::new(), &document).is_err());
+    assert!(json::write(&mut String::new(), &document, json::JsonDoubles::Exact).is_err());
 }
 
 #[test]

@@ -24,6 +24,7 @@ pub(super) struct ColumnDecoder {
     format: ColumnFormat,
     /// The labels of an `ENUM` or `SET`, with `None` for those that the catalog may have altered.
     labels: Vec<Option<String>>,
+    pub(super) json_doubles: json::JsonDoubles,
 }
 
 /// Reads a value's bytes, without its length.
@@ -72,6 +73,7 @@ impl ColumnDecoder {
             is_nullable: column.is_nullable,
             format,
             labels,
+            json_doubles: json::JsonDoubles::Exact,
         }
     }
 
@@ -104,7 +106,7 @@ impl ColumnDecoder {
             // Outside strict mode, the server stores this for a document that an insert omits.
             DataType::Json if bytes.is_empty() && self.is_nullable => return Ok(false),
             DataType::Json if bytes.is_empty() => text.push_str("{}"),
-            DataType::Json => json::write(text, bytes)?,
+            DataType::Json => json::write(text, bytes, self.json_doubles)?,
             DataType::Binary(length) => {
                 bytea::encode_into(text, bytes);
                 // The binlog omits the padding.
