@@ -9,7 +9,6 @@ use super::planner::ChangePlanner;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{KeySource, SnapshotNarrowing};
 use crate::relay::error::Failure;
-use crate::router::AutoDetect;
 use crate::source::advisory::{QueryError, advise};
 use crate::source::changes::{KeyPart, SnapshotRows, TieSearch};
 use crate::source::table::{CoarseOrder, RowSelection, Table};
@@ -36,7 +35,7 @@ pub(super) async fn check_ties(
         return Ok(Vec::new());
     };
 
-    let is_debezium_file = planner.settings.router.unnamed == AutoDetect::default();
+    let is_debezium_file = !planner.settings.router.message().is_own_mapping;
     let (severity, time_limit) = if is_debezium_file {
         (Severity::Warning, WARNING_SEARCH_TIME)
     } else {
