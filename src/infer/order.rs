@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::dialect::SqlFlavour;
-use super::field::{SurveyedField, units_per_second};
+use super::field::SurveyedField;
 use super::message::MessageColumns;
 use super::role::InferredRole;
 use super::setting::Setting;
@@ -11,6 +11,7 @@ use super::syntax::QuerySyntax;
 use super::table::CandidateTable;
 use crate::model::{ColumnType, MappingOptions, quantity};
 use crate::source::table::are_time_ordered;
+use crate::source::table::schedule::units_per_second;
 use crate::source::table::survey::ColumnKind;
 
 const SEQUENCE_NAMES: &str =
