@@ -20,7 +20,7 @@ pub(in crate::source) use creation_time::CREATED_NAMES;
 pub use fetch_size::FetchSize;
 pub(in crate::source) use ordered_batch::OrderedBatch;
 pub(in crate::source) use reader::TextVisitor;
-pub use reader::{Deletions, RowVisitor, TableReader};
+pub use reader::{RowVisitor, TableReader};
 pub(in crate::source) use row::RowBuilder;
 pub use row::{InvalidRow, StoredRow};
 pub use selection::{DeliveredRows, RowCondition, RowSelection};

@@ -10,11 +10,10 @@ use tracing::subscriber::NoSubscriber;
 
 use super::{Replay, SelectedRows, Selection, StoredEvents};
 use crate::clock;
-use crate::model::{Xid, format_millis, list_names};
+use crate::model::{TableName, Xid, format_millis};
 use crate::relay::error::Failure;
 use crate::source::poll::Keep;
 use crate::source::postgres::written_before;
-use crate::source::table::{Deletions, Table};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -45,20 +44,24 @@ impl Replay {
         config: &StoredEvents<'_>,
         selection: &Selection,
     ) -> Result<Option<String>, Failure> {
+        // Without a start, the period is that of the remaining rows, unless outboxd itself deletes them.
         let has_start = selection.since.is_some() || selection.since_xid.is_some();
-        if !selection.ids.is_empty() || !has_start && selection.until.is_none() {
+        let has_period = has_start || selection.until.is_some() && config.retention().is_some();
+        if !has_period || !selection.ids.is_empty() {
             return Ok(None);
         }
 
-        let mut tables = Vec::from_iter(self.tables.iter().map(|rows| &rows.table));
-        if has_start {
-            let complete = self.find_tables_with_earlier_rows(config, selection);
-            let complete = Box::pin(complete).await?;
-            tables.retain(|table| !complete.iter().any(|other| other.name() == table.name()));
+        let complete = if has_start {
+            Box::pin(self.find_tables_with_earlier_rows(config, selection)).await?
+        } else {
+            Vec::new()
+        };
+        for SelectedRows { table, .. } in &self.tables {
+            if !complete.contains(table.name()) && !self.reader.has_kept_every_row(table).await? {
+                return Ok(Some(describe_shortfall(config, table.name())));
+            }
         }
-
-        let deletions = self.reader.deletions(&tables).await?;
-        Ok(describe(&tables, &deletions, config.retention()))
+        Ok(None)
     }
 
     /// Returns the tables that have a delivered row from before the period.
@@ -66,7 +69,7 @@ impl Replay {
         &self,
         config: &StoredEvents<'_>,
         selection: &Selection,
-    ) -> Result<Vec<Table>, Failure> {
+    ) -> Result<Vec<TableName>, Failure> {
         // Cleanup keeps some rows for ever, such as those that it could not match with a record. A row
         // that is past the retention therefore says nothing about the rows after it.
         let has_timestamps = |rows: &SelectedRows| rows.created_since(0).is_some();
@@ -97,54 +100,22 @@ impl Replay {
             conditions.extend(rows.delivered_condition);
             conditions.extend(first_xid.map(Xid).map(written_before));
             if reader.has_rows(&rows.table, &rows.selection).await? {
-                complete.push(rows.table);
+                complete.push(rows.table.name().clone());
             }
         }
         Ok(complete)
     }
 }
 
-/// Describes the tables that have no row from before the period, unless none has lost a row.
-fn describe(
-    tables: &[&Table],
-    deletions: &[Deletions],
-    retention: Option<(Duration, &str)>,
-) -> Option<String> {
-    let names_with = |wanted: Deletions| {
-        let matching = tables
-            .iter()
-            .zip(deletions)
-            .filter(|(_, it)| **it == wanted);
-        let names = list_names(matching.map(|(table, _)| table.name()));
-        (!names.is_empty()).then_some(names)
-    };
-    let limit = match retention {
+fn describe_shortfall(config: &StoredEvents<'_>, table: &TableName) -> String {
+    let limit = match config.retention() {
         Some((_, option)) => format!(" within {option}"),
         None => String::new(),
     };
-    let start =
-        |names| format!("the period begins before the oldest row that remains in {names}{limit}");
-
-    let deleted = names_with(Deletions::Some).map(|names| {
-        format!(
-            "{}. Rows have been deleted there, so events of the period may be missing",
-            start(names)
-        )
-    });
-    let unknown = names_with(Deletions::Unknown).map(|names| {
-        format!(
-            "{}. It is unknown whether rows have been deleted there, so events of the period may be missing",
-            start(names)
-        )
-    });
-    let reasons = Vec::from_iter(deleted.into_iter().chain(unknown));
-    if reasons.is_empty() {
-        return None;
-    }
-
-    Some(format!(
-        "{}. Deleted rows cannot be sent again. To get their events, rewind the consumer if the broker still \
-         has them; to replay only what is complete, choose a later --since",
-        reasons.join("; ")
-    ))
+    format!(
+        "the period begins before the oldest row that remains in {table}{limit}, so events of the period may be \
+         missing. Deleted rows cannot be sent again; to get their events, rewind the consumer if the broker still \
+         has them. If no row has been deleted, nothing is missing. To ask only for the rows that remain, use --all \
+         or a later --since"
+    )
 }

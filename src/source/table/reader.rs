@@ -8,14 +8,6 @@ use crate::source::DatabaseError;
 /// A callback that receives rows one at a time.
 pub type RowVisitor<'v> = dyn FnMut(&StoredRow) -> Result<(), InvalidRow> + Send + 'v;
 
-/// What a database knows of the rows that a table has lost since it was created.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Deletions {
-    None,
-    Some,
-    Unknown,
-}
-
 /// A read-only view of the rows of outbox tables, whether delivered or not.
 #[async_trait]
 pub trait TableReader: Send + Sync {
@@ -39,9 +31,9 @@ pub trait TableReader: Send + Sync {
         Ok(self.count(table, selection).await? > 0)
     }
 
-    /// Returns whether each of the tables has ever lost a row. No scan may be open.
-    async fn deletions(&self, tables: &[&Table]) -> Result<Vec<Deletions>, DatabaseError> {
-        Ok(vec![Deletions::Unknown; tables.len()])
+    /// Returns whether the database shows that the table has never lost a row. No scan may be open.
+    async fn has_kept_every_row(&self, _table: &Table) -> Result<bool, DatabaseError> {
+        Ok(false)
     }
 
     /// Visits these columns of the selected rows, in no particular order.

@@ -169,11 +169,7 @@ async fn period_that_begins_before_the_remaining_rows_fails() {
         "events of the period may be missing",
         "rewind the consumer",
     ];
-    for period in [
-        ["--since", "5 days ago"],
-        ["--until", "1h"],
-        ["--since-xid", "3"],
-    ] {
+    for period in [["--since", "5 days ago"], ["--since-xid", "3"]] {
         setup
             .run_command("replay", &period)
             .assert_error(1, &reasons);
@@ -190,18 +186,31 @@ async fn period_that_begins_before_the_remaining_rows_fails() {
             "INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'a', 't', '{}', '2020-01-01')",
         )
         .await;
-    let output = setup.run_command("replay", &["--since", "5 days ago"]);
-    output.assert_error(1, &["within outboxd.cleanup.after"]);
+    for period in [["--since", "5 days ago"], ["--until", "1h"]] {
+        let output = setup.run_command("replay", &period);
+        output.assert_error(1, &["within outboxd.cleanup.after"]);
+    }
     let output = setup.run_command("replay", &["--since", "36h"]);
     output.assert_exit(0, &["2 events would be sent"]);
 
-    // The statistics do not count the rows that a table loses in this way.
+    // After a reset of the statistics, rollbacks can make up for the inserts that they have forgotten.
+    let reset = "SELECT pg_stat_reset_single_table_counters('outbox'::regclass)";
+    database.execute(reset).await;
     database
-        .execute("TRUNCATE outbox; SELECT pg_stat_reset_single_table_counters('outbox'::regclass)")
+        .execute(
+            "BEGIN;
+             INSERT INTO outbox SELECT gen_random_uuid(), 'claim', 'a', 't', '{}' FROM generate_series(1, 50);
+             ROLLBACK",
+        )
         .await;
+    let output = setup.run_command("replay", &["--since", "5 days ago"]);
+    output.assert_error(1, &reasons);
+
+    // The statistics do not count the rows that a table loses in this way.
+    database.execute(&format!("TRUNCATE outbox; {reset}")).await;
     database.insert_unchecked_event("a", "{}").await;
     let output = setup.run_command("replay", &["--since", "36h"]);
-    output.assert_error(1, &["unknown whether rows have been deleted"]);
+    output.assert_error(1, &["begins before the oldest row"]);
 }
 
 /// Neither an unroutable event nor one that the broker rejects blocks the other events.

@@ -75,7 +75,7 @@ async fn schemas_come_from_the_source_table_and_follow_its_changes() {
         fixture
             .setup
             .run_command("replay", &replay)
-            .assert_error(1, &["unknown whether rows have been deleted"]);
+            .assert_error(1, &["begins before the oldest row"]);
         assert_eq!(last_record(&fixture, 2), (key, value), "{mode}");
         if mode == "poll" {
             wait_for_pending_rows(&fixture, 0).await;

@@ -21,8 +21,7 @@ use crate::source::postgres::database::TextRows;
 use crate::source::postgres::settings::{NO_TIMEOUTS, TEXT_FORMAT};
 use crate::source::postgres::{Database, SourceError};
 use crate::source::table::{
-    Deletions, DeliveredRows, FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table,
-    TableReader,
+    DeliveredRows, FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table, TableReader,
 };
 use series::Series;
 
@@ -347,8 +346,8 @@ impl TableReader for RowReader {
         Ok(count?)
     }
 
-    async fn deletions(&self, tables: &[&Table]) -> Result<Vec<Deletions>, DatabaseError> {
-        Ok(self.find_deletions(tables).await?)
+    async fn has_kept_every_row(&self, table: &Table) -> Result<bool, DatabaseError> {
+        Ok(self.has_row_for_each_insert(table).await?)
     }
 
     async fn visit(

@@ -131,7 +131,7 @@ async fn server_settings_and_time_zones_are_respected() {
         let since = since.await.unwrap();
         let replay = |bound| table.setup.run_command("replay", &[bound, &since]);
         replay("--since").assert_exit(1, &["1 event would be sent"]);
-        replay("--since").assert_error(1, &["unknown whether rows have been deleted"]);
+        replay("--since").assert_error(1, &["begins before the oldest row"]);
         replay("--until").assert_error(1, &["no matching outbox rows"]);
 
         // The first and the last row have the same local time.

@@ -1,4 +1,4 @@
-//! Tells from the server's statistics whether a table has ever lost a row.
+//! Tells from the server's statistics whether a table still has every row that it has ever had.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use super::RowReader;
 use crate::clock;
 use crate::source::postgres::SourceError;
-use crate::source::table::{Deletions, RowSelection, Table};
+use crate::source::table::{RowSelection, Table};
 
 /// The time within which a session that has become idle reports its changes.
 const STATISTICS_LAG: Duration = Duration::from_secs(11);
@@ -15,61 +15,36 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The counts miss the rows that go with `TRUNCATE`, which replaces the file, or with a partition.
 const QUERY: &str = "
-    SELECT pg_catalog.pg_stat_get_tuples_inserted(oid), pg_catalog.pg_stat_get_tuples_deleted(oid),
-           relkind = 'r' AND NOT relhassubclass AND relfilenode = oid
+    SELECT pg_catalog.pg_stat_get_tuples_inserted(oid),
+           pg_catalog.pg_stat_get_tuples_deleted(oid) = 0
+               AND relkind = 'r' AND NOT relhassubclass AND relfilenode = oid
     FROM pg_catalog.pg_class WHERE oid = $1";
 
-/// What the statistics say about a table.
-enum Statistics {
-    /// They count this many inserts, and no deletion.
-    OnlyInserts(u64),
-    Settled(Deletions),
-}
-
 impl RowReader {
-    /// See [`TableReader::deletions`](crate::source::table::TableReader::deletions).
-    pub(super) async fn find_deletions(
-        &self,
-        tables: &[&Table],
-    ) -> Result<Vec<Deletions>, SourceError> {
-        let settings = self.idle_session().await?.statistics_settings().await?;
-        let mut counts = Vec::new();
-        for table in tables {
-            counts.push(match self.read_statistics(table).await? {
-                Statistics::OnlyInserts(_) => {
-                    self.count_rows(table, &RowSelection::default()).await?
-                }
-                Statistics::Settled(_) => 0,
-            });
+    /// Returns whether the statistics count exactly one insert for each row, and no deletion.
+    ///
+    /// A surplus proves nothing, because inserts that were rolled back can make up for those that
+    /// a reset of the statistics has forgotten, together with the deletions.
+    pub(super) async fn has_row_for_each_insert(&self, table: &Table) -> Result<bool, SourceError> {
+        if self.count_inserts(table).await?.is_none() {
+            return Ok(false);
         }
 
+        let rows = self.count_rows(table, &RowSelection::default()).await?;
         let counted_at = clock::now();
-        let mut results = Vec::new();
-        for (table, rows) in tables.iter().zip(counts) {
-            results.push(loop {
-                let inserted = match self.read_statistics(table).await? {
-                    Statistics::OnlyInserts(inserted) => inserted,
-                    Statistics::Settled(deletions) => break deletions,
-                };
-
-                // A surplus may be a deletion that has not been reported yet. Later, it consists of
-                // newer rows and of rollbacks. Statistics that lack rows have been reset.
-                let is_current = clock::elapsed(counted_at) > STATISTICS_LAG;
-                let has_all_deletions = is_current && settings.includes_idle_sessions;
-                if inserted == rows || has_all_deletions && inserted > rows {
-                    break Deletions::None;
-                }
-                if is_current {
-                    break Deletions::Unknown;
-                }
-                sleep(RETRY_INTERVAL).await;
-            });
+        loop {
+            let inserts = self.count_inserts(table).await?;
+            let is_behind = inserts.is_some_and(|inserts| inserts < rows);
+            if !is_behind || clock::elapsed(counted_at) > STATISTICS_LAG {
+                return Ok(inserts == Some(rows));
+            }
+            sleep(RETRY_INTERVAL).await;
         }
-        Ok(results)
     }
 
-    /// Reads the statistics, and ends the transaction, within which they would not change.
-    async fn read_statistics(&self, table: &Table) -> Result<Statistics, SourceError> {
+    /// Returns the number of inserts, or `None` if rows may have been removed. Ends the transaction,
+    /// within which the statistics would not change.
+    async fn count_inserts(&self, table: &Table) -> Result<Option<u64>, SourceError> {
         let session = self.idle_session().await?;
         let operation = "reading the outbox table's statistics";
         let id = table.relation.id.0;
@@ -78,18 +53,10 @@ impl RowReader {
 
         // The role of a polling connector need not have the privilege for these functions.
         let Ok(row) = row else {
-            return Ok(Statistics::Settled(Deletions::Unknown));
+            return Ok(None);
         };
-        let inserted = u64::try_from(row.get::<_, i64>(0)).unwrap_or_default();
-        let deleted: i64 = row.get(1);
-        let counts_all_deletions: bool = row.get(2);
-
-        if deleted > 0 {
-            return Ok(Statistics::Settled(Deletions::Some));
-        }
-        if !counts_all_deletions {
-            return Ok(Statistics::Settled(Deletions::Unknown));
-        }
-        Ok(Statistics::OnlyInserts(inserted))
+        let has_only_inserts: bool = row.get(1);
+        let inserts = u64::try_from(row.get::<_, i64>(0)).ok();
+        Ok(inserts.filter(|_| has_only_inserts))
     }
 }
