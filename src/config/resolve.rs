@@ -88,7 +88,9 @@ pub(super) fn resolve(
     let changes = changes::resolve(reader, transforms).map(Arc::new);
     let position_headers = reader.boolean(POSITION_HEADERS);
     let decoding = transforms.read_decoding_options(reader, topic_prefix.as_deref());
-    let (source, default_topic) = read::resolve(reader, database, decoding.is_some()).unzip();
+    let expansion = router::expansion(reader, transforms.router_alias());
+    let (source, default_topic) =
+        read::resolve(reader, database, decoding.is_some(), expansion.flatten()).unzip();
     let default_topic = default_topic.flatten();
     let router = if transforms.sends_changes() {
         unsupported::check(reader, transforms);
@@ -118,8 +120,6 @@ pub(super) fn resolve(
         let routes_by_partition_id = (sinks::selected(reader).routes_by_partition_id)(reader);
         router::apply_server_sink_limits(reader, alias, router, routes_by_partition_id);
     }
-    let is_binlog = raw.source() == SourceKind::MySqlBinlog;
-    let expansion = router::expansion(reader, transforms.router_alias(), is_binlog);
     let convert = converters::options(reader, decoding.is_some(), transforms.sends_changes());
     let avro = avro::converters(reader);
     schemas::check(reader, convert.as_ref());

@@ -39,9 +39,6 @@ pub struct Expansion {
     pub empty_arrays: EmptyArrays,
     /// The adjustment applied to member names (`field.name.adjustment.mode`).
     pub field_names: FieldNames,
-    /// Whether the source spells a stored double with all digits of its binary value, as is done for
-    /// MySQL's binlog. The application never wrote those digits, so they are not kept.
-    pub(crate) has_spelt_out_doubles: bool,
 }
 
 /// The handling of null members.
@@ -105,7 +102,6 @@ pub(crate) struct Expanded<'t> {
     names: Names,
     shapes: Shapes,
     limit: PayloadLimit,
-    has_spelt_out_doubles: bool,
 }
 
 /// The stack size for threads that convert events, matching the main thread's on Linux. Maximally
@@ -205,7 +201,6 @@ impl Expansion {
             names,
             shapes,
             limit: limit.for_payload(text.len()),
-            has_spelt_out_doubles: self.has_spelt_out_doubles,
         })
     }
 }

@@ -17,8 +17,8 @@ use super::{ConfigReader, source};
 use crate::config::debezium_version;
 use crate::config::own_mapping::is_own_mapping;
 use crate::config::reload::ReloadableConfig;
-use crate::model::{HostPort, Renewal, TableSelection};
-use crate::source::mysql::options::{MySqlOptions, MySqlTlsOptions, UnsignedMode};
+use crate::model::{DebeziumVersion, HostPort, Renewal, TableSelection};
+use crate::source::mysql::options::{JsonDoubles, MySqlOptions, MySqlTlsOptions, UnsignedMode};
 
 const DATABASES: &str = "database.include.list";
 const QUERY_TIMEOUT: &str = "database.query.timeout.ms";
@@ -38,7 +38,11 @@ struct Login {
 }
 
 /// Resolves the connection settings, credentials and captured tables.
-pub(super) fn options(reader: &mut ConfigReader<'_>, is_polled: bool) -> Option<MySqlOptions> {
+pub(super) fn options(
+    reader: &mut ConfigReader<'_>,
+    is_polled: bool,
+    expands_json: bool,
+) -> Option<MySqlOptions> {
     let login = login(reader);
     let tables = source::tables_within(reader, [DATABASES, "database.exclude.list"]);
     let connect_timeout = timeout(reader, "connect.timeout.ms");
@@ -66,6 +70,16 @@ pub(super) fn options(reader: &mut ConfigReader<'_>, is_polled: bool) -> Option<
         reader.boolean(ADJUSTER)
     };
 
+    // Expansion keeps every digit, so it must not get any that the application never wrote.
+    let follows_3_8 = debezium_version::read(reader) >= DebeziumVersion::new(3, 8);
+    let json_doubles = if is_own || expands_json {
+        JsonDoubles::Shortest
+    } else if follows_3_8 {
+        JsonDoubles::ExactIntegers
+    } else {
+        JsonDoubles::Exact
+    };
+
     let (login, tables) = (login?, tables?.on_mysql());
     let snapshot = ReloadableConfig::new(reader.raw(), |key| {
         key.starts_with("database.") || key.starts_with("outboxd.database.")
@@ -85,7 +99,8 @@ pub(super) fn options(reader: &mut ConfigReader<'_>, is_polled: bool) -> Option<
         tables,
         unsigned: unsigned?,
         adjusts_years: adjusts_years?,
-        debezium_version: debezium_version::read(reader),
+        has_int8: follows_3_8,
+        json_doubles,
     })
 }
 

@@ -3,6 +3,7 @@
 use super::{ConfigReader, cleanup, cosmos, documents, mapping, mysql, polling, source, sqlserver};
 use crate::config::source::{ConnectorSettings, DatabaseOptions};
 use crate::config::{BinlogSettings, Connector, Settings, WalSettings};
+use crate::convert::Expansion;
 use crate::model::{
     ConnectorClass, DatabaseKind, SourceKind, TableSelection, TopicName, ZoneSetting,
 };
@@ -34,6 +35,7 @@ pub(super) fn resolve(
     reader: &mut ConfigReader<'_>,
     database: DatabaseKind,
     has_messages: bool,
+    expansion: Option<Expansion>,
 ) -> Option<(Connector<()>, Option<TopicName>)> {
     let mut default_topic = None;
     let connector = match database {
@@ -69,7 +71,7 @@ pub(super) fn resolve(
         DatabaseKind::MySql => {
             let polling = polling::options(reader);
             let is_polled = reader.raw().source() == SourceKind::MySqlPoll;
-            let options = mysql::options(reader, is_polled);
+            let options = mysql::options(reader, is_polled, expansion.is_some());
             let binlog = if is_polled {
                 Some(BinlogSettings::default())
             } else {

@@ -127,7 +127,6 @@ fn optional_column(reader: &mut ConfigReader<'_>, key: &str) -> Option<String> {
 pub(super) fn expansion(
     reader: &mut ConfigReader<'_>,
     alias: Option<&str>,
-    is_binlog: bool,
 ) -> Option<Option<Expansion>> {
     let Some(alias) = alias else {
         return Some(None);
@@ -153,7 +152,6 @@ pub(super) fn expansion(
         null_members: null_members?,
         empty_arrays: empty_arrays?,
         field_names: field_names?,
-        has_spelt_out_doubles: is_binlog,
     };
     Some(is_enabled?.then_some(expansion))
 }

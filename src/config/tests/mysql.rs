@@ -6,7 +6,7 @@ use super::*;
 use crate::convert::TimeMode;
 use crate::model::SourceKind::{MySqlBinlog, MySqlPoll, PostgresLog};
 use crate::source::mysql::binlog::source::BinlogStart;
-use crate::source::mysql::options::TlsMode;
+use crate::source::mysql::options::{JsonDoubles, TlsMode};
 
 const URL: &str = "outboxd.database.connection.string";
 /// The changes that leave the address, the user and the database to a URL.
@@ -359,4 +359,22 @@ fn explain_names_the_topics_that_are_not_written() {
     assert!(has_note(&[], "schema change topic claims-db"));
     let disabled = &[("include.schema.changes", "false")];
     assert!(!has_note(disabled, "schema change topic claims-db"));
+}
+
+#[test]
+fn only_a_debezium_file_without_expansion_spells_out_doubles() {
+    const VERSION: &str = "outboxd.debezium.version";
+    const EXPANDS: &str = "transforms.outbox.table.expand.json.payload";
+
+    for (change, expected) in [
+        ((VERSION, "3.6"), JsonDoubles::Exact),
+        ((VERSION, "3.8"), JsonDoubles::ExactIntegers),
+        ((EXPANDS, "true"), JsonDoubles::Shortest),
+        (("outboxd.message.value", "payload"), JsonDoubles::Shortest),
+    ] {
+        let json = serde_json::json!(BTreeMap::from_iter(DEBEZIUM.into_iter().chain([change])));
+        let fixture = ConfigFixture::new_key("c.json", &json.to_string());
+        let config = into_mysql(fixture.load().unwrap().config);
+        assert_eq!(config.source.json_doubles, expected, "{change:?}");
+    }
 }

@@ -43,18 +43,6 @@ pub(in crate::convert) fn is_short(written: &str) -> bool {
     written.len() <= f64::DIGITS as usize && !written.contains(['e', 'E'])
 }
 
-/// Returns whether a number is written as the complete binary value of a double.
-pub(super) fn is_spelt_out(value: f64, written: &str) -> bool {
-    let Some((_, fraction)) = written.split_once('.') else {
-        return false;
-    };
-
-    // A fraction has as many decimal digits as binary ones.
-    let digits = fraction.len();
-    let is_complete = (value * (digits as f64).exp2()).fract() == 0.0;
-    is_complete && format!("{value:.digits$}") == written
-}
-
 /// Returns Java's text for the double that is nearest to a number, unless that is another number.
 pub(super) fn format_unrounded(value: f64, written: &str) -> Option<String> {
     let printed = java_float::format_double(value);

@@ -181,21 +181,6 @@ fn mixed_numbers_are_widened_and_keep_their_digits() {
 }
 
 #[test]
-fn double_that_the_binlog_spells_out_is_printed_as_it_was_written() {
-    let binlog = Expansion {
-        has_spelt_out_doubles: true,
-        ..Expansion::default()
-    };
-    let text = r#"{"a":12345678.90000000037252902984619140625,"b":12345678901234567.89}"#;
-
-    assert_eq!(
-        expand_and_serialize(&binlog, text, false).as_deref(),
-        Ok(r#"{"a":1.23456789E7,"b":12345678901234567.89}"#)
-    );
-    assert_eq!(expand_with_defaults(text).as_deref(), Ok(text));
-}
-
-#[test]
 fn avro_refuses_only_numbers_that_a_double_would_round() {
     let encode = |text| comparison::encode_avro(Expansion::default(), text, Flavour::Confluent);
     for text in [r#"{"n":12345678901234567.89}"#, r#"{"n":[1,1e-400]}"#] {

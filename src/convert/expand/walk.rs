@@ -4,11 +4,9 @@ use super::document::{ROOT, ValueId, Written, unquote};
 use super::json::JsonOutput;
 use super::limit::Measure;
 use super::names::NameMap;
-use super::number::is_spelt_out;
 use super::shape::{ROOT_SHAPE, ShapeId, ShapeKind};
 use super::table::{NONE, Table};
 use super::{Expanded, JsonNumber, OversizedPayload};
-use crate::convert::java_float;
 
 /// The receiver of an expanded value. Whatever it has produced must be discarded after a failure.
 pub(in crate::convert) trait Output {
@@ -133,12 +131,6 @@ impl<O: Output> Walk<'_, '_, O> {
         match JsonNumber::parse(written) {
             Ok(JsonNumber::Int32(value) | JsonNumber::Int64(value)) => {
                 self.output.push_integer(value, kind == ShapeKind::Float64);
-            }
-            Ok(JsonNumber::Float64(value))
-                if self.source.has_spelt_out_doubles && is_spelt_out(value, written) =>
-            {
-                let shortest = java_float::format_double(value);
-                self.output.push_decimal(&shortest, value);
             }
             Ok(JsonNumber::Float64(nearest)) => self.output.push_decimal(written, nearest),
             Err(_) => self.output.push_json(written),

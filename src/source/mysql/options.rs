@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use secrecy::SecretString;
 
-use crate::model::{DebeziumVersion, Renewal, TableSelection};
+use crate::model::{Renewal, TableSelection};
 pub(crate) use crate::tls::Pem;
 
 /// Connection and table selection options for MySQL or MariaDB.
@@ -32,17 +32,13 @@ pub(crate) struct MySqlOptions {
     pub(crate) unsigned: UnsignedMode,
     /// Whether years below 100 are moved into 1970 to 2069 (`enable.time.adjuster`).
     pub(crate) adjusts_years: bool,
-    /// The version of Debezium whose values are sent.
-    pub(crate) debezium_version: DebeziumVersion,
+    /// Whether the schema of a signed TINYINT has 8 bits instead of 16.
+    pub(crate) has_int8: bool,
+    pub(crate) json_doubles: JsonDoubles,
 }
 
 impl MySqlOptions {
     pub(crate) const DEFAULT_PORT: u16 = 3306;
-
-    /// Returns whether a signed TINYINT has 8 bits, and a double in a JSON document its fewest digits.
-    pub(crate) fn follows_debezium_3_8(&self) -> bool {
-        self.debezium_version >= DebeziumVersion::new(3, 8)
-    }
 
     /// Describes the source's location, such as "database claims at db.example.com".
     pub(crate) fn location(&self) -> String {
@@ -61,6 +57,17 @@ pub(crate) enum UnsignedMode {
     /// A long, which is negative from 2^63.
     Wrapped,
     Decimal,
+}
+
+/// The spelling of a large or tiny double in a JSON document from the binlog.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum JsonDoubles {
+    /// The fewest digits that identify it, which are those that the server shows.
+    Shortest,
+    /// As in Debezium 3.8, an integer has all digits of its binary value.
+    ExactIntegers,
+    /// As before Debezium 3.8, a fraction has them too.
+    Exact,
 }
 
 /// The certificates and checks for TLS.
@@ -106,7 +113,8 @@ impl MySqlOptions {
             tables: TableSelection::new(tables),
             unsigned: UnsignedMode::Wrapped,
             adjusts_years: true,
-            debezium_version: DebeziumVersion::DEFAULT,
+            has_int8: false,
+            json_doubles: JsonDoubles::Exact,
         }
     }
 }

@@ -111,6 +111,11 @@ implements!(EmptyArrays: Copy + Debug + Default + Eq + Send + Sync);
 implements!(Encoder: Clone + Debug + Send + Sync);
 function!(['a] Encoder::encode(this: &Encoder, value: Value<'a>, arena: &mut Vec<u8>) -> Result<Piece<'a>, ConvertError>);
 
+structure!(Expansion {
+    null_members: NullMembers,
+    empty_arrays: EmptyArrays,
+    field_names: FieldNames,
+});
 implements!(Expansion: Copy + Debug + Default + Eq + Send + Sync);
 function!(Expansion::expand(this: &Expansion, text: &str) -> Result<(Schema, Data), WhyNot>);
 

@@ -64,7 +64,6 @@ fn expansion() -> impl Strategy<Value = Expansion> {
         null_members,
         empty_arrays,
         field_names,
-        ..Expansion::default()
     })
 }
 

@@ -91,7 +91,6 @@ pub(super) fn random_case(seed: u64) -> (Expansion, String) {
             1 => FieldNames::AvroUnicode,
             _ => FieldNames::AsTheyAre,
         },
-        ..Expansion::default()
     };
 
     let depth = rng.usize(2..6);

@@ -17,6 +17,7 @@ use super::event::RowsKind;
 use super::fields::Fields;
 use super::table_map::{TableMap, ValueStorage, is_set};
 use crate::source::mysql::catalog::TableDefinition;
+use crate::source::mysql::options::JsonDoubles;
 use crate::source::table::{RowBuilder, StoredRow};
 use value::ColumnDecoder;
 
@@ -78,10 +79,9 @@ impl RowDecoder {
         })
     }
 
-    /// Has the doubles in JSON documents written with their fewest digits.
-    pub(crate) fn shorten_json_doubles(&mut self) {
+    pub(crate) fn set_json_doubles(&mut self, doubles: JsonDoubles) {
         for column in &mut self.columns {
-            column.json_doubles = json::JsonDoubles::Shortest;
+            column.json_doubles = doubles;
         }
     }
 

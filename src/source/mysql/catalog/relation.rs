@@ -132,7 +132,7 @@ fn variant(
         DataType::Integer {
             bytes: 1,
             is_unsigned: false,
-        } if options.follows_debezium_3_8() => TypeVariant::Int8,
+        } if options.has_int8 => TypeVariant::Int8,
         DataType::Bit(bits @ 2..) => TypeVariant::PaddedBits(bits),
         DataType::Year => TypeVariant::Year,
         DataType::Time(_) => TypeVariant::Duration,

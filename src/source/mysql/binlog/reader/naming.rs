@@ -363,9 +363,7 @@ impl DefinitionRegistry {
         Ok(match RowDecoder::new(&definition, map, &used) {
             Ok(mut decoder) => {
                 decoder.wants_updates = context.wants_updates();
-                if options.follows_debezium_3_8() {
-                    decoder.shorten_json_doubles();
-                }
+                decoder.set_json_doubles(options.json_doubles);
                 let handling = Handling::Decode(relation, Box::new(decoder));
                 Answer::Handle(handling, Some(definition))
             }

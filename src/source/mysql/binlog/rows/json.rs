@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 
 use super::decimal;
 use crate::source::mysql::binlog::fields::Fields;
+use crate::source::mysql::options::JsonDoubles;
 use crate::source::mysql::values::text::{DateTime, Inconvertible, push_digits, push_signed};
 
 /// The server allows 100 levels.
@@ -29,15 +30,6 @@ const DOUBLE: u8 = 11;
 const STRING: u8 = 12;
 /// A value of an SQL type that JSON lacks.
 const OPAQUE: u8 = 15;
-
-/// How a double is written for which Java would use an exponent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum JsonDoubles {
-    /// With all digits of its binary value, as before Debezium 3.8.
-    Exact,
-    /// With the fewest digits that identify it, unless it is an integer.
-    Shortest,
-}
 
 pub(super) fn write(
     text: &mut String,
@@ -215,19 +207,23 @@ fn find_escaped(bytes: &[u8]) -> Option<usize> {
     Some(8 * words.len() + index)
 }
 
-/// Writes a double as Java does, but without an exponent.
+/// Writes a double as Java does. Where Java would use an exponent, `doubles` decides.
 fn push_double(text: &mut String, number: f64, doubles: JsonDoubles) -> Option<()> {
     if number == 0.0 || (1e-3..1e7).contains(&number.abs()) {
         return push_shortest(text, number);
     }
     number.is_finite().then_some(())?;
 
-    if doubles == JsonDoubles::Shortest {
+    if doubles != JsonDoubles::Exact {
         if number.fract() != 0.0 {
             return write!(text, "{number}").ok();
         }
-        let digits = usize::from(number.abs() < 1e15);
-        return write!(text, "{number:.digits$}").ok();
+        if number.abs() < 1e15 {
+            return write!(text, "{number:.1}").ok();
+        }
+        if doubles == JsonDoubles::Shortest {
+            return write!(text, "{number:e}").ok();
+        }
     }
 
     // A fraction has as many decimal digits as binary ones.

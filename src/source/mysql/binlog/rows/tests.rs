@@ -125,7 +125,31 @@ fn doubles_have_javas_digits() {
         (f64::from(997.6973_f32), "997.6973266601562"),
     ] {
         let (document, mut text) = ([&[11][..], &number.to_le_bytes()].concat(), String::new());
-        json::write(&mut text, &document, json::JsonDoubles::Exact).unwrap();
+        json::write(&mut text, &document, JsonDoubles::Exact).unwrap();
+        assert_eq!(text, expected);
+    }
+}
+
+#[test]
+fn large_doubles_have_the_selected_spelling() {
+    use JsonDoubles::{Exact, ExactIntegers, Shortest};
+
+    for (number, doubles, expected) in [
+        (
+            12_345_678.9,
+            Exact,
+            "12345678.90000000037252902984619140625",
+        ),
+        (12_345_678.9, ExactIntegers, "12345678.9"),
+        (12_345_678.9, Shortest, "12345678.9"),
+        (1e7, Exact, "10000000"),
+        (1e7, Shortest, "10000000.0"),
+        (1e23, ExactIntegers, "99999999999999991611392"),
+        (1e23, Shortest, "1e23"),
+    ] {
+        let document = [&[11][..], &f64::to_le_bytes(number)].concat();
+        let mut text = String::new();
+        json::write(&mut text, &document, doubles).unwrap();
         assert_eq!(text, expected);
     }
 }
@@ -137,7 +161,7 @@ fn escapes_are_found_at_every_offset() {
             let string = format!("{}{special}ü{special}", "a".repeat(offset));
             let document = [&[12, string.len() as u8], string.as_bytes()].concat();
             let mut text = String::new();
-            json::write(&mut text, &document, json::JsonDoubles::Exact).unwrap();
+            json::write(&mut text, &document, JsonDoubles::Exact).unwrap();
             assert_eq!(text, Json::String(string).to_string());
         }
     }
@@ -147,7 +171,7 @@ fn escapes_are_found_at_every_offset() {
 fn document_that_refers_to_itself_is_rejected() {
     // An array whose two elements are the array itself.
     let document = [2, 2, 0, 10, 0, 2, 0, 0, 2, 0, 0];
-    assert!(json::write(&mut String::new(), &document, json::JsonDoubles::Exact).is_err());
+    assert!(json::write(&mut String::new(), &document, JsonDoubles::Exact).is_err());
 }
 
 #[test]

@@ -5,6 +5,7 @@ use crate::model::bytea;
 use crate::source::mysql::binlog::fields::Fields;
 use crate::source::mysql::binlog::table_map::{MappedColumn, ValueStorage};
 use crate::source::mysql::catalog::{ColumnDefinition, DataType};
+use crate::source::mysql::options::JsonDoubles;
 use crate::source::mysql::values::ColumnFormat;
 use crate::source::mysql::values::charset::max_width;
 use crate::source::mysql::values::text::{self, DateTime, Inconvertible, MALFORMED};
@@ -24,7 +25,7 @@ pub(super) struct ColumnDecoder {
     format: ColumnFormat,
     /// The labels of an `ENUM` or `SET`, with `None` for those that the catalog may have altered.
     labels: Vec<Option<String>>,
-    pub(super) json_doubles: json::JsonDoubles,
+    pub(super) json_doubles: JsonDoubles,
 }
 
 /// Reads a value's bytes, without its length.
@@ -73,7 +74,7 @@ impl ColumnDecoder {
             is_nullable: column.is_nullable,
             format,
             labels,
-            json_doubles: json::JsonDoubles::Exact,
+            json_doubles: JsonDoubles::Exact,
         }
     }
 
