@@ -130,7 +130,8 @@ impl EventRouter {
         match (&self.expansion, &part.data) {
             (Some(expansion), Data::Text(text)) => {
                 let expanded = expansion.read_for(self.needs_schema, text, self.limit);
-                let tree = expanded.and_then(|expanded| Ok(expanded.to_tree(Some(*name))?));
+                let tree = expanded
+                    .and_then(|expanded| Ok(expanded.to_tree_for(self.needs_schema, name)?));
                 match tree {
                     Ok((schema, data)) => *part = Part::new(schema, data),
                     Err(ExpansionFailure::Unsuitable(reason)) => {

@@ -69,6 +69,10 @@ impl<'t> Document<'t> {
         Ok(parser.document)
     }
 
+    pub(super) fn text(&self) -> &'t str {
+        self.text
+    }
+
     pub(super) fn value(&self, id: ValueId) -> Written<'t> {
         let Token { start, link } = self.tokens[id];
         let text = || {

@@ -54,7 +54,7 @@ impl JsonWriter {
             for (index, (field, value)) in fields.iter().zip(values).enumerate() {
                 output.start_field(index, &field.name);
                 if index == 0 {
-                    payload.write_to(&mut output)?;
+                    self.write_payload(payload, &mut output)?;
                 } else if let Err(error) =
                     json::push_data(output.0, &field.schema, value, self.style)
                 {
@@ -63,13 +63,30 @@ impl JsonWriter {
             }
             output.end_struct();
         } else {
-            payload.write_to(&mut output)?;
+            self.write_payload(payload, &mut output)?;
         }
 
         if self.style.has_schemas {
             output.0.extend_from_slice(json::ENVELOPE_END);
         }
         Ok(Ok(()))
+    }
+
+    /// Without schemas, the payload is copied if the nulls for absent members make it too large.
+    fn write_payload(
+        self,
+        payload: &Expanded<'_>,
+        output: &mut JsonOutput<'_>,
+    ) -> Result<(), OversizedPayload> {
+        let start = output.size();
+        let result = payload.write_to(output);
+        if self.style.has_schemas || !payload.limit.fits_only_as_written(output.size() - start) {
+            return result;
+        }
+
+        output.0.truncate(start);
+        output.push_json(payload.document.text());
+        Ok(())
     }
 }
 

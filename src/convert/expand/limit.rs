@@ -82,6 +82,16 @@ impl PayloadLimit {
         }
     }
 
+    /// Returns whether a record can hold the payload's text, but not an expanded value of this size.
+    pub(super) fn fits_only_as_written(self, expanded_bytes: usize) -> bool {
+        let max_bytes = if self.is_configured {
+            self.record_bytes
+        } else {
+            self.bytes(Measure::Output)
+        };
+        self.payload_bytes <= max_bytes && expanded_bytes > max_bytes
+    }
+
     pub(super) const fn exceeded(self, measure: Measure) -> OversizedPayload {
         OversizedPayload {
             limit: self,

@@ -46,6 +46,22 @@ impl Expanded<'_> {
         Ok((self.build_schema(ROOT_SHAPE, name), data))
     }
 
+    /// Like [`Self::to_tree`], but a payload with too many values stays as it is written, unless
+    /// the converter needs a schema.
+    pub(crate) fn to_tree_for(
+        &self,
+        needs_schema: bool,
+        name: &str,
+    ) -> Result<(Schema, Data), OversizedPayload> {
+        match self.to_tree(Some(name)) {
+            Err(_) if !needs_schema && self.limit.fits_only_as_written(usize::MAX) => {
+                let json = Data::Json(self.document.text().to_owned());
+                Ok((Schema::optional(Kind::String), json))
+            }
+            tree => tree,
+        }
+    }
+
     /// Returns the memory that [`Self::build_schema`] needs for a path of this length.
     fn measure_schema(&self, id: ShapeId, path: Option<usize>) -> usize {
         let shape = self.shapes.get(id);

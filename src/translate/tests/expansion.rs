@@ -74,18 +74,30 @@ fn message_whose_payload_no_schema_fits_is_sent() {
     }
 }
 
+/// Returns an array of objects that share no member, whose expanded value has over 100 MB.
+fn disjoint_objects() -> String {
+    let objects = (0..3000).map(|number| format!(r#"{{"secret{number}":1}}"#));
+    format!(r#"{{"a":[{}]}}"#, Vec::from_iter(objects).join(","))
+}
+
+#[test]
+fn payload_that_only_its_nulls_make_too_large_is_sent_without_schemas() {
+    let content = disjoint_objects();
+    for placements in ["kind:header", "kind:envelope"] {
+        assert!(record(expanding(false, placements), &content).contains(&content));
+    }
+}
+
 #[test]
 fn oversized_payload_is_refused_on_both_paths() {
     let long = format!(r#"{{"secret":"{}"}}"#, "x".repeat(9 << 20));
-    let objects = (0..3000).map(|number| format!(r#"{{"secret{number}":1}}"#));
-    let disjoint = format!(r#"{{"a":[{}]}}"#, Vec::from_iter(objects).join(","));
 
-    for mut translator in paths::both_paths(expanding(false, "kind:header")) {
-        for content in [&long, &disjoint] {
-            let message = refusal(&mut translator, &row(Some(content)));
+    for (schemas, content) in [(false, long), (true, disjoint_objects())] {
+        for mut translator in paths::both_paths(expanding(schemas, "kind:header")) {
+            let message = refusal(&mut translator, &row(Some(content.as_str())));
             assert!(message.contains("too large to expand") && !message.contains("secret"));
+            assert!(describe(&mut translator, &row(Some(r#"{"a": 1}"#))).contains(r#"{"a":1}"#));
         }
-        assert!(describe(&mut translator, &row(Some(r#"{"a": 1}"#))).contains(r#"|{"a":1}|"#));
     }
 }
 

@@ -125,12 +125,16 @@ fn long_payload_is_refused_before_it_is_parsed() {
 }
 
 #[test]
-fn quadratic_form_is_refused_after_bounded_work() {
+fn quadratic_form_is_abandoned_after_bounded_work() {
     let text = disjoint(50_000);
     for schemas in [false, true] {
         let (steps, _) = measure(|| {
             let result = write_json(Expansion::default(), &text, schemas, KAFKA_DEFAULT);
-            assert!(matches!(result, Err(ExpansionFailure::Oversized(_))));
+            if schemas {
+                assert!(matches!(result, Err(ExpansionFailure::Oversized(_))));
+            } else {
+                assert_eq!(result, Ok(text.clone().into_bytes()));
+            }
         });
         // The whole form has 2,500 million values.
         assert!(steps < 8_000_000, "{steps} steps");
@@ -138,6 +142,16 @@ fn quadratic_form_is_refused_after_bounded_work() {
 
     let expanded = Expansion::default().read(&text, KAFKA_DEFAULT).unwrap();
     assert!(expanded.to_tree(None).is_err());
+}
+
+#[test]
+fn payload_is_copied_only_if_its_expanded_value_exceeds_a_record() {
+    // The expanded values have 0.7 MB and 1.5 MB.
+    for (count, is_copied) in [(250, false), (360, true)] {
+        let text = disjoint(count);
+        let json = write_json(Expansion::default(), &text, false, KAFKA_DEFAULT).unwrap();
+        assert_eq!(json == text.as_bytes(), is_copied, "{count}");
+    }
 }
 
 #[test]
@@ -151,7 +165,7 @@ fn sink_without_a_limit_gets_long_payloads_but_no_large_multiple() {
 
     // These 13 kB would become 14 MB of JSON, or a tree of 40 MB.
     let text = disjoint(1100);
-    assert!(matches!(write(&text), Err(ExpansionFailure::Oversized(_))));
+    assert_eq!(write(&text), Ok(text.clone().into_bytes()));
     let expanded = Expansion::default().read(&text, limit).unwrap();
     assert!(expanded.to_tree(None).is_err());
 }
