@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, Once};
 
 use super::{Zone, ZoneOffsets, ZoneSetting};
 
@@ -18,6 +18,8 @@ pub(crate) struct SentTimes {
     /// Whether the mapping has `*`.
     pub(crate) has_whole_row: bool,
     pub(crate) setting: ZoneSetting,
+    /// Limits the warning about a zone that the server cannot name to one per connector.
+    pub(crate) unknown_zone_warning: Arc<Once>,
     /// The zones that have been read, which all of a connector's sessions share.
     known: Arc<Mutex<HashMap<Zone, Arc<ZoneOffsets>>>>,
 }

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::sqlserver_mock::wire::SqlError;
 use crate::sqlserver_mock::{DATABASE, MockSqlServer, PASSWORD, USER};
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
@@ -96,6 +97,23 @@ async fn own_mapping_sends_the_servers_times_in_utc() {
     mock.run("UPDATE Outbox SET CreatedAt = '2026-07-01T19:33:00'");
     setup.set("outboxd.message.value", "'at {CreatedAt}'");
 
+    let replay = setup.run_command("replay", &["--id", "2"]);
+    replay.assert_exit(0, &["at 2026-07-01T10:33:00Z"]);
+
+    // An older server cannot name its zone, which is no reason to stop.
+    let unknown_function = SqlError {
+        number: 195,
+        message: "'CURRENT_TIMEZONE_ID' is not a recognized built-in function name.",
+    };
+    mock.state().refusals = Some(Box::new(move |sql: &str| {
+        sql.contains("CURRENT_TIMEZONE_ID")
+            .then_some(unknown_function)
+    }));
+    let replay = setup.run_command("replay", &["--id", "2"]);
+    replay.assert_exit(0, &["at 2026-07-01T19:33:00Z"]);
+    assert!(replay.stderr.contains("sys.time_zone_info"), "{replay}");
+
+    setup.set("outboxd.poll.time.zone", "Mock Standard Time");
     let replay = setup.run_command("replay", &["--id", "2"]);
     replay.assert_exit(0, &["at 2026-07-01T10:33:00Z"]);
     mock.assert_no_unknown_statements();

@@ -20,7 +20,7 @@ pub(super) async fn read_zones(
         }
 
         let zone = match times.zone_of(column.name(), column.default.as_deref()) {
-            Some(Zone::Database) => read_server_zone(session, column.name()).await?,
+            Some(Zone::Database) => read_server_zone(session, times, column.name()).await?,
             zone => zone,
         };
         if let Some(zone) = zone {
@@ -31,22 +31,33 @@ pub(super) async fn read_zones(
     Ok(zones)
 }
 
-/// Returns the server's zone, unless that is UTC. Its current offset would be wrong for the rows from
-/// the other half of the year.
-async fn read_server_zone(session: &Session, column: &str) -> Result<Option<Zone>, SqlServerError> {
+/// Returns the server's zone, unless that is UTC or the server cannot name it. Its current offset would
+/// be wrong for the rows from the other half of the year.
+async fn read_server_zone(
+    session: &Session,
+    times: &SentTimes,
+    column: &str,
+) -> Result<Option<Zone>, SqlServerError> {
     if read_clock(session, &mut Vec::new()).await?.is_utc {
         return Ok(None);
     }
 
     let rows = query_catalog(session, "SELECT CURRENT_TIMEZONE_ID()", "").await;
-    match rows.unless_refused()?.unwrap_or_default().first() {
-        Some(row) => Ok(Some(Zone::Named(text(row, 0)))),
-        None => Err(SqlServerError::Unusable(format!(
-            "column {column} is in the server's time zone and is sent in UTC, but SQL Server names its zone only \
-             since version 2022; set {} to the zone's name in sys.time_zone_info",
-            ZoneSetting::OPTION
-        ))),
+    let rows = rows.unless_refused()?.unwrap_or_default();
+    let name = rows.first().map(|row| text(row, 0)).unwrap_or_default();
+    if !name.is_empty() {
+        return Ok(Some(Zone::Named(name)));
     }
+
+    times.unknown_zone_warning.call_once(|| {
+        tracing::warn!(
+            "Column {column} is in the server's time zone, which SQL Server names only since version 2022, so \
+             its times are sent as if they were in UTC. To convert them, set {} to the zone's name in \
+             sys.time_zone_info.",
+            ZoneSetting::OPTION
+        );
+    });
+    Ok(None)
 }
 
 async fn read_offsets(
