@@ -80,6 +80,10 @@ impl ZoneOffsets {
         })
     }
 
+    pub(crate) fn is_utc(&self) -> bool {
+        self.initial == 0 && self.changes.is_empty()
+    }
+
     /// Converts a timestamp in PostgreSQL's text format to UTC, and keeps the digits of its fraction.
     /// Returns `None` for a value such as `infinity`, or outside the years 1 to 9999.
     pub(crate) fn to_utc(&self, text: &str) -> Option<String> {

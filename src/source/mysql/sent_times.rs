@@ -25,7 +25,11 @@ pub(super) async fn read_zones(
         let default = read_default(connection, &table.name, column).await?;
         if let Some(zone) = times.zone_of(&column.name, default.as_deref()) {
             let query = |minutes| read_offsets(connection, &zone, minutes);
-            zones.insert(column.name.clone(), times.offsets(&zone, query).await?);
+            let offsets = times.offsets(&zone, query).await?;
+            // Most servers are in UTC, where a conversion would only cost time.
+            if !offsets.is_utc() {
+                zones.insert(column.name.clone(), offsets);
+            }
         }
     }
     Ok(zones)
