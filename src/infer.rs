@@ -229,6 +229,13 @@ impl CandidateTable<'_> {
         settings
     }
 
+    /// Returns the zone of the table's times, if the evidence decides it. A log needs it only to send
+    /// them in UTC, for which a default that the application overrides would be misleading.
+    pub(crate) fn zone_setting(&self) -> Option<Setting> {
+        let setting = Clocks::infer(self).setting(self);
+        setting.filter(|setting| !setting.key.is_empty())
+    }
+
     /// Returns the message options, or `None` if the table has no id, or no column for a payload.
     /// Topics that no column names start with `database`.
     pub(crate) fn message_settings(

@@ -315,6 +315,9 @@ impl InitArgs {
                 "No column records delivery, so rows stay as they are. To poll the table and delete each delivered row instead, run init with --delete-delivered.".to_owned(),
             ),
         }
+        if mode == Mode::Log {
+            draft.0.extend(table.zone_setting());
+        }
         notes.extend(table.order_warning().filter(|_| mode == Mode::Poll));
         if offers_binlog && mode == Mode::Poll {
             notes.push(BINLOG_OFFER.to_owned());

@@ -235,6 +235,21 @@ async fn search_for_rare_states_that_times_out_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn file_for_the_log_names_the_zone_of_times_that_override_their_default() {
+    let database = database_with(
+        "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET TimeZone = ''Asia/Tokyo''', current_database()); END $$;
+         CREATE TABLE outbox (id serial PRIMARY KEY, payload text, created_at timestamp DEFAULT now());
+         INSERT INTO outbox (payload, created_at) VALUES ('{}', now() AT TIME ZONE 'UTC')",
+    )
+    .await;
+    let user = NewUser::new(&database);
+
+    let init = user.init_with("");
+    assert!(init.stdout.contains("reads the WAL"), "{init}");
+    assert_lines(&user, &["outboxd.poll.time.zone=UTC"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn local_times_epochs_and_unusual_values_are_written_as_found() {
     let database = database_with(
         r#"DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET TimeZone = ''Asia/Tokyo''', current_database()); END $$;
