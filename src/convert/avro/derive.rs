@@ -313,6 +313,11 @@ fn push_default(out: &mut Vec<u8>, schema: &Schema, data: &Data) {
         (_, Data::Float64(value)) => json::push_float(out, &java_float::format_double(*value)),
         (_, Data::Text(text) | Data::Json(text)) => push_string(out, text),
         (_, Data::Bytes(bytes)) => push_bytes(out, bytes),
+        // The default of an unsigned column must fit in a long. It never replaces a value.
+        (Kind::Int64, Data::Decimal(value)) => {
+            let wrapped = u64::try_from(&value.unscaled).map_or(0, u64::cast_signed);
+            out.extend_from_slice(wrapped.to_string().as_bytes());
+        }
         (_, Data::Decimal(value)) => push_bytes(out, &value.unscaled.to_signed_bytes_be()),
         (Kind::Map(_, values), Data::Map(entries)) => {
             let entries = entries.iter().map(|(key, value)| (key.as_str(), value));

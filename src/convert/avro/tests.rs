@@ -67,3 +67,15 @@ fn unsigned_number_beyond_a_long_is_rejected() {
     let result = encoder.encode(Value::Text(b"9223372036854775808"), &mut Vec::new());
     assert!(result.unwrap_err().to_string().contains("mode=precise"));
 }
+
+#[test]
+fn unsigned_default_beyond_a_long_keeps_debeziums_schema() {
+    let long = crate::model::ColumnType::from_oid(crate::model::TypeOid::INT8, -1);
+    let schema = |default| {
+        let column = Column::new(&long, true, Some(default), &Default::default()).unwrap();
+        AvroSchema::derive(column.schema(), &options(Flavour::Confluent, &[])).unwrap()
+    };
+
+    assert_eq!(schema("18446744073709551615"), schema("-1"));
+    assert_ne!(schema("18446744073709551615"), schema("-2"));
+}
