@@ -45,6 +45,20 @@ async fn local_times_need_the_zone_and_row_security_the_role() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn sent_local_time_needs_the_offsets_of_its_zone() {
+    let options = [
+        ("outboxd.message.header.at", "created_at"),
+        ("outboxd.poll.time.zone", "Asia/Tokyo"),
+    ];
+    let site = Site::of_tables(Postgres::new().await, Columns::Mapped, &options).await;
+    site.execute(&format!(
+        "ALTER TABLE {OUTBOX} ALTER created_at TYPE timestamp"
+    ))
+    .await;
+    assert_needs(site, "AS local_time").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn timestamp_in_the_primary_key_needs_the_zone() {
     let site = Site::of_tables(MySql::new().await, Columns::Mapped, &[]).await;
     let sql = format!(
