@@ -138,7 +138,10 @@ impl CandidateTable<'_> {
         // A binary key's values show whether it starts with a time.
         let identity = self.identity().unwrap_or_default();
         let is_evidence = |field: &&SurveyedField<'_>| {
-            field.is_sampled() || field.kind == ColumnKind::Binary && identity.contains(&field.name)
+            // Some languages give the time as a floating-point number.
+            let is_float = field.column_type == ColumnType::from_oid(TypeOid::FLOAT8, -1);
+            let is_binary_key = field.kind == ColumnKind::Binary && identity.contains(&field.name);
+            field.is_sampled() || is_float || is_binary_key
         };
         let fields = self.fields.iter().filter(is_evidence);
         fields

@@ -134,10 +134,7 @@ pub(crate) enum ColumnKind {
 impl ColumnKind {
     /// Returns whether a value can be a time, if only as a number or as text.
     pub(crate) const fn can_hold_time(self) -> bool {
-        matches!(
-            self,
-            Self::Instant | Self::LocalTime | Self::Date | Self::Integer | Self::Text
-        )
+        !matches!(self, Self::Boolean | Self::Uuid | Self::Json | Self::Binary)
     }
 
     /// Classifies a built-in type. User-defined types are assumed to be enums or text.

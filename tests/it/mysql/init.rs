@@ -279,7 +279,7 @@ async fn schedules_in_any_type_are_found_by_their_values() {
     let database = Database::create(&server).await;
     let table =
         "CREATE TABLE outbox (id int AUTO_INCREMENT PRIMARY KEY, payload text, sent_at datetime,
-            fire_at timestamp NULL, wake varchar(40), ring bigint);
+            fire_at timestamp NULL, wake varchar(40), ring double);
         INSERT INTO outbox (payload, fire_at, wake, ring) VALUES
             ('past', NOW() - INTERVAL 1 DAY, '2020-01-01T00:00:00.5Z', 1577836800),
             ('future', NOW() + INTERVAL 1 DAY, NULL, NULL),
