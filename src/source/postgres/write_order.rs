@@ -44,7 +44,7 @@ pub(super) fn statement_keys() -> Vec<String> {
 pub(super) fn tie_breakers(table: &Table, column: Option<&Column>) -> Vec<String> {
     let is_inexact = column.map_or("true".to_owned(), |column| inexact_sql(table, column));
 
-    let mut keys = Vec::from_iter(uuid_key(table, &is_inexact));
+    let mut keys = Vec::from_iter(uuid_key(table));
     keys.push(format!(
         "CASE WHEN {is_inexact} THEN {} END",
         transaction_key()
@@ -84,8 +84,8 @@ fn inexact_sql(table: &Table, column: &Column) -> String {
 
 /// Returns the sort key for the time in a primary key that is a UUID of version 7. It survives updates.
 ///
-/// Some libraries make the bits after the milliseconds random, so those count only if no statement can.
-fn uuid_key(table: &Table, is_inexact: &str) -> Option<String> {
+/// Many libraries make the bits after the milliseconds random, so those do not count.
+fn uuid_key(table: &Table) -> Option<String> {
     let mut columns = table.relation.columns.iter();
     let column = columns.find(|column| {
         column.type_oid == TypeOid::UUID && table.facts.primary_key.contains(&column.name)
@@ -93,7 +93,6 @@ fn uuid_key(table: &Table, is_inexact: &str) -> Option<String> {
 
     let bytes = format!("pg_catalog.uuid_send({})", escape_identifier(&column.name));
     Some(format!(
-        "CASE WHEN pg_catalog.get_byte({bytes}, 6) >> 4 = 7 \
-         THEN pg_catalog.substr({bytes}, 1, CASE WHEN {is_inexact} THEN 16 ELSE 6 END) END"
+        "CASE WHEN pg_catalog.get_byte({bytes}, 6) >> 4 = 7 THEN pg_catalog.substr({bytes}, 1, 6) END"
     ))
 }

@@ -88,12 +88,11 @@ impl TableMapping {
         // `coalesce` keeps the planner from searching the index on pending rows for each of them.
         format!(
             "SELECT outboxd_row.* FROM unnest({arrays}) AS outboxd_listed ({aliases}), LATERAL (
-                 SELECT {}, ctid, 0 FROM {} WHERE ({}) = ({aliases}) AND coalesce({}, false) OFFSET 0{}) AS outboxd_row",
+                 SELECT {}, ctid, 0 FROM {} WHERE ({}) = ({aliases}) AND coalesce({}, false) OFFSET 0) AS outboxd_row",
             self.sql().select_list(self.version().0),
             self.table.sql_target(),
             self.identity_list(),
-            conditions.join(" AND "),
-            share.lock_clause()
+            conditions.join(" AND ")
         )
     }
 }

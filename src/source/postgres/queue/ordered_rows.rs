@@ -26,16 +26,26 @@ impl TableMapping {
                 .await;
         }
 
+        // Instances that lock rows keep no order, and the server would have to sort all ties in full.
+        let is_locking = share.locks_rows();
+        let write_order_after = self.keys.write_order_after.filter(|_| !is_locking);
+        let order = match write_order_after {
+            Some(_) => self.sql().sort_keys().join(", "),
+            None => self.sql().order_list(),
+        };
+
         let pass = cursor.take_pass();
         let mut conditions = self.selection_conditions(share, request, pass.is_none());
-        conditions.extend(pass.as_ref().map(|pass| self.follows(pass)));
+        conditions.extend(
+            pass.as_ref()
+                .map(|pass| self.follows(pass, write_order_after)),
+        );
         let sql = format!(
-            "SELECT {}, ctid, {} AS outboxd_horizon FROM {} WHERE {} ORDER BY {} LIMIT {}{}",
+            "SELECT {}, ctid, {} AS outboxd_horizon FROM {} WHERE {} ORDER BY {order} LIMIT {}{}",
             self.sql().select_list(self.version().0),
             pass.as_ref().map_or("0".to_owned(), horizon_expression),
             self.table.sql_target(),
             conditions.join(" AND "),
-            self.sql().sort_keys().join(", "),
             request.limit,
             share.lock_clause()
         );
@@ -43,7 +53,7 @@ impl TableMapping {
             .collect(database, share, cursor, request, sql, pass)
             .await?;
 
-        if self.needs_listing(&batch, request, next.is_some()) {
+        if !is_locking && self.needs_listing(&batch, request, next.is_some()) {
             cursor.listing = Some(Listing::for_backlog(request.limit));
         } else {
             cursor.set_pass(next);
@@ -71,10 +81,10 @@ impl TableMapping {
 
     /// Returns the condition for the rows after the position of a pass. No index has the order of
     /// writing, so the rows that it decides between are read again.
-    fn follows(&self, pass: &Pass) -> String {
+    fn follows(&self, pass: &Pass, write_order_after: Option<usize>) -> String {
         let mut columns = self.order_columns();
         let mut operator = ">";
-        if let Some(count) = self.keys.write_order_after {
+        if let Some(count) = write_order_after {
             columns.truncate(count);
             operator = ">=";
         }
