@@ -290,7 +290,8 @@ async fn binlog_update_can_be_minimal_undone_or_partial() {
         insert(2, "JSON_ARRAY(1, REPEAT('x', 200))"),
         update(2, "payload = JSON_REPLACE(payload, '$[0]', 2)"),
     ];
-    let partial = "SET binlog_row_value_options = 'PARTIAL_JSON'";
+    // The option cannot be set inside the transaction that `execute` opens.
+    let partial = "COMMIT; SET binlog_row_value_options = 'PARTIAL_JSON'";
     source.execute(partial).await;
     source.execute(&statements.join("; ")).await;
 
