@@ -2,12 +2,12 @@
 
 use foldhash::HashMap;
 
-use crate::model::{Lsn, Relation, RelationId, Row, Value};
+use crate::model::{Lsn, PublicationName, Relation, RelationId, Row, Value};
 use crate::relay::error::Failure;
 use crate::relay::event::{HeldChange, Release, TransactionHold};
-use crate::source::postgres::SourceError;
 use crate::source::postgres::pgoutput::{self, Message, OldRow};
 use crate::source::postgres::walmsg::XLogData;
+use crate::source::postgres::{SourceError, StreamFacts};
 use crate::source::table::StoredRow;
 use crate::translate::EventTranslator;
 
@@ -26,14 +26,27 @@ pub(super) struct MessageHold {
 }
 
 /// Where a transaction's updates of its own events are found.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum UpdateEvidence {
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) enum UpdateEvidence {
     /// Nowhere, because events are sent as they were inserted.
     #[default]
     Unwanted,
     Stream,
     /// In the table, because the publication has no updates. Nothing is held.
     Table,
+    /// In both. The server decodes a transaction with the publication of its time, and this one may
+    /// have gained its updates since the slot's position.
+    Both(PublicationName),
+}
+
+impl UpdateEvidence {
+    pub(super) fn find(facts: &StreamFacts, name: &PublicationName) -> Self {
+        match &facts.publication {
+            Some(publication) if !publication.updates => Self::Table,
+            Some(publication) if publication.older_than_slot == Some(true) => Self::Stream,
+            _ => Self::Both(name.clone()),
+        }
+    }
 }
 
 /// A copy of a row message.
@@ -91,13 +104,11 @@ fn new_row<'a, 'm>(message: &'a Message<'m>) -> Option<&'a Row<'m>> {
 
 impl MessageHold {
     /// Creates a hold, which lets every message pass unless there can be updates to apply.
-    pub(super) fn new(translator: &EventTranslator, publishes_updates: bool) -> Self {
-        let evidence = if !translator.applies_updates() {
-            UpdateEvidence::Unwanted
-        } else if publishes_updates {
-            UpdateEvidence::Stream
+    pub(super) fn new(translator: &EventTranslator, available: UpdateEvidence) -> Self {
+        let evidence = if translator.applies_updates() {
+            available
         } else {
-            UpdateEvidence::Table
+            UpdateEvidence::Unwanted
         };
         Self {
             evidence,
@@ -106,16 +117,28 @@ impl MessageHold {
     }
 
     pub(super) fn is_enabled(&self) -> bool {
-        self.evidence == UpdateEvidence::Stream
+        matches!(
+            self.evidence,
+            UpdateEvidence::Stream | UpdateEvidence::Both(_)
+        )
     }
 
-    /// Returns the table and the row of an insert whose payload only that table can show.
+    /// Returns the publication if only its later transactions may come with their updates.
+    pub(super) fn recent_publication(&self) -> Option<&PublicationName> {
+        match &self.evidence {
+            UpdateEvidence::Both(name) => Some(name),
+            _ => None,
+        }
+    }
+
+    /// Returns the table and the row of an insert whose payload may be only in that table.
     pub(super) fn needs_completion<'a, 'm>(
         &self,
         message: &'a Message<'m>,
         translator: &EventTranslator,
     ) -> Option<(&Relation, &'a Row<'m>)> {
-        let (UpdateEvidence::Table, Message::Insert { relation, row }) = (self.evidence, message)
+        let (UpdateEvidence::Table | UpdateEvidence::Both(_), Message::Insert { relation, row }) =
+            (&self.evidence, message)
         else {
             return None;
         };

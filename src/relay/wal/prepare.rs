@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::findings::{self, SchemaGuard, SlotUse, WarningLog};
 use super::first_start::{FirstStart, PendingSnapshot};
+use super::hold::UpdateEvidence;
 use super::monitor::ServerMonitor;
 use super::plan::{Move, Outcome, Refusal, Step, Trial};
 use super::recovery_slot::{apply_move, hold_position, read_history};
@@ -38,8 +39,7 @@ pub(crate) struct PreparedStream {
     /// The existing outbox tables.
     pub(crate) tables: Vec<OutboxFacts>,
     pub(crate) current_columns: CurrentColumns,
-    /// Whether the stream can contain updates.
-    pub(crate) publishes_updates: bool,
+    pub(crate) update_evidence: UpdateEvidence,
     /// The state that was stored at the inspection.
     pub(crate) stored: Stored,
     /// Existing rows that must be sent first. If set, the slot has not been created yet.
@@ -143,7 +143,7 @@ impl WalPreflight<'_, '_> {
 
         let Survey { facts, stored, .. } = survey;
         let current_columns = CurrentColumns::new(&facts.stream);
-        let publishes_updates = facts.stream.publishes_updates();
+        let update_evidence = UpdateEvidence::find(&facts.stream, &self.config.source.publication);
         let confirmed = facts.stream.slot.and_then(|slot| slot.confirmed_flush_lsn);
         let configured_timeout = facts.server.wal_sender_timeout();
         Ok(PreparedStream {
@@ -154,7 +154,7 @@ impl WalPreflight<'_, '_> {
             start: confirmed.or(gaps.slot_position()).unwrap_or_default(),
             tables: facts.stream.tables,
             current_columns,
-            publishes_updates,
+            update_evidence,
             stored,
             pending_snapshot,
             findings,

@@ -231,8 +231,17 @@ impl WalLoop<'_> {
     /// Handles the messages that leave the hold.
     async fn handle_held(&mut self, release: Release) -> Result<(), Failure> {
         while let Some(held) = self.hold.pop(release, &self.translator)? {
-            self.handle_row_message(held.decode()?, held.lsn, held.is_applied)
-                .await?;
+            let message = held.decode()?;
+            if self
+                .hold
+                .needs_completion(&message, &self.translator)
+                .is_some()
+            {
+                Box::pin(self.handle_incomplete_insert(message, held.lsn)).await?;
+            } else {
+                self.handle_row_message(message, held.lsn, held.is_applied)
+                    .await?;
+            }
             self.hold.recycle(held);
         }
         Ok(())
@@ -251,7 +260,15 @@ impl WalLoop<'_> {
 
             let begin = self.transactions.position()?.begin;
             let catalog = self.schemas.catalog(Some(begin));
-            let search = complete_row(relation, row, begin.xid, &self.translator, &catalog);
+            let publication = self.hold.recent_publication();
+            let search = complete_row(
+                relation,
+                row,
+                begin.xid,
+                publication,
+                &self.translator,
+                &catalog,
+            );
             let confirmed = self.delivery.confirmed();
             if let Some(completed) = self.stream.upstream.report_while(confirmed, search).await? {
                 let message = Message::Insert {

@@ -267,6 +267,63 @@ async fn table_shows_the_payload_if_updates_are_not_published() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn backlog_without_updates_needs_its_table_after_they_are_published() {
+    let mut deployment = Deployment::new(wal().await).await;
+    deployment.set("outboxd.message.value", "payload");
+    deployment.create_outbox(OUTBOX).await;
+    deployment.start().await;
+    commit(&deployment, &[insert(1, "'first'")]).await;
+    read_until(&deployment, 1).await;
+    deployment.stop().await;
+
+    let statements = [
+        insert(2, "NULL"),
+        insert(3, "NULL"),
+        update(2, "payload = 'second'"),
+    ];
+    commit(&deployment, &statements).await;
+    deployment.source.log_updates().await;
+    commit(&deployment, &[insert(4, "NULL")]).await;
+    commit(&deployment, &[update(4, "payload = 'too late'")]).await;
+
+    let peek = deployment.relay.setup.run_command("peek", &[]);
+    peek.assert_exit(0, &["second"]);
+    deployment.start().await;
+    assert_eq!(
+        read_until(&deployment, 4).await[1..],
+        ["2 key second", "3 key tombstone", "4 key tombstone"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unreadable_row_is_no_tombstone() {
+    let mut deployment = Deployment::new(wal().await).await;
+    deployment.set("outboxd.message.value", "payload");
+    deployment.create_outbox(OUTBOX).await;
+    deployment.start().await;
+    commit(&deployment, &[insert(1, "'first'")]).await;
+    read_until(&deployment, 1).await;
+
+    let revoke = format!(
+        "REVOKE SELECT ON {OUTBOX} FROM {}",
+        deployment.source.name()
+    );
+    deployment.source.execute(&revoke).await;
+    let statements = [insert(2, "NULL"), update(2, "payload = 'second'")];
+    commit(&deployment, &statements).await;
+    let relay = &deployment.relay;
+    let message = relay.wait_until("outboxd stops", Verdict::failure).await;
+    assert!(
+        message.contains("role SELECT") && message.contains("skipped.operations"),
+        "{message}"
+    );
+
+    deployment.enable(OUTBOX).await;
+    deployment.restart().await;
+    assert_eq!(read_until(&deployment, 2).await[1..], ["2 key second"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn binlog_update_can_be_minimal_undone_or_partial() {
     let source = Binlog::shared(PositionStore::Topic).await;
     let mut deployment = with_own_mapping(Box::new(source)).await;

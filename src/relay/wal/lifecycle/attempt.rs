@@ -104,7 +104,7 @@ impl WalRelay<'_> {
                 monitor: &self.monitor,
                 health,
             },
-            hold: MessageHold::new(&translator, prepared.publishes_updates),
+            hold: MessageHold::new(&translator, prepared.update_evidence.clone()),
             translator,
             delivery,
             transactions: TransactionTracker::new(&self.gaps, self.skip_state.as_mut(), status),

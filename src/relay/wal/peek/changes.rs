@@ -9,7 +9,7 @@ use crate::relay::run_id::new_run_id;
 use crate::relay::wal::completion::complete_row;
 use crate::relay::wal::cursor::StreamCursor;
 use crate::relay::wal::events;
-use crate::relay::wal::hold::MessageHold;
+use crate::relay::wal::hold::{MessageHold, UpdateEvidence};
 use crate::relay::wal::relations::{Catalog, CurrentColumns, UnappliedRelations, apply_relation};
 use crate::source::postgres::pgoutput::{self, Message};
 use crate::source::postgres::walmsg::XLogData;
@@ -35,10 +35,11 @@ impl<'s> StreamDecoder<'s> {
         let outboxes = KnownOutboxes::from_outboxes(&facts.tables);
         translator.register_outboxes(outboxes.ids());
 
+        let evidence = UpdateEvidence::find(facts, &config.source.publication);
         Ok(Self {
             tables: &config.source.tables,
             current_columns: CurrentColumns::new(facts),
-            hold: MessageHold::new(&translator, facts.publishes_updates()),
+            hold: MessageHold::new(&translator, evidence),
             limits: config.delivery,
             translator,
             outboxes,
@@ -99,20 +100,41 @@ impl<'s> StreamDecoder<'s> {
             return Ok(pending);
         }
 
+        pending.extend(
+            self.read_completed(message, data.start, false, catalog)
+                .await?,
+        );
+        Ok(pending)
+    }
+
+    /// Reads a row message, with the values from its table if it needs them.
+    async fn read_completed(
+        &mut self,
+        message: Message<'_>,
+        lsn: Lsn,
+        is_applied: bool,
+        catalog: &impl Catalog,
+    ) -> Result<Vec<PendingEvent>, Failure> {
+        let publication = self.hold.recent_publication();
         if let Some((relation, row)) = self.hold.needs_completion(&message, &self.translator)
             && let Some(begin) = self.cursor.transaction()
-            && let Some(found) =
-                complete_row(relation, row, begin.xid, &self.translator, catalog).await?
+            && let Some(found) = complete_row(
+                relation,
+                row,
+                begin.xid,
+                publication,
+                &self.translator,
+                catalog,
+            )
+            .await?
         {
             let message = Message::Insert {
                 relation: relation.id,
                 row: found.to_row()?,
             };
-            pending.extend(self.read_row(message, data.start, false, catalog).await?);
-            return Ok(pending);
+            return self.read_row(message, lsn, false, catalog).await;
         }
-        pending.extend(self.read_row(message, data.start, false, catalog).await?);
-        Ok(pending)
+        self.read_row(message, lsn, is_applied, catalog).await
     }
 
     async fn read_held(
@@ -122,7 +144,7 @@ impl<'s> StreamDecoder<'s> {
     ) -> Result<Vec<PendingEvent>, Failure> {
         let mut pending = Vec::new();
         while let Some(held) = self.hold.pop(release, &self.translator)? {
-            let events = self.read_row(held.decode()?, held.lsn, held.is_applied, catalog);
+            let events = self.read_completed(held.decode()?, held.lsn, held.is_applied, catalog);
             pending.extend(events.await?);
         }
         Ok(pending)

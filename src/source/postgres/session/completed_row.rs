@@ -4,7 +4,8 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use tokio::time::{Instant, sleep};
 
 use super::visibility::{POLL_INTERVAL, VISIBILITY_TIMEOUT};
-use crate::model::{TableName, Xid};
+use crate::model::{PublicationName, TableName, Xid};
+use crate::source::postgres::age::age_sql;
 use crate::source::postgres::settings::TEXT_FORMAT;
 use crate::source::postgres::{Database, SourceError, quoted};
 use crate::source::table::StoredRow;
@@ -20,16 +21,20 @@ pub(crate) struct RowSearch {
     /// The names and values of the columns that identify the row.
     pub(crate) identity: Vec<(String, String)>,
     pub(crate) transaction: Xid,
+    /// The publication, if any updates that it has sent have been applied to the row.
+    pub(crate) publication: Option<PublicationName>,
 }
 
 /// What the table shows about such a row.
 pub(crate) enum RowCompletion {
-    /// The row still has no payload, is gone, or may not be read.
+    /// The row still has no payload, is gone, or has one from a later transaction.
     None,
     /// The transaction has committed these values.
     Committed(StoredRow),
     /// The row has a payload, which a savepoint of the transaction or another one has written.
     Uncertain,
+    /// The server refuses the query, with this SQLSTATE.
+    Unreadable(String),
 }
 
 impl Database {
@@ -41,19 +46,43 @@ impl Database {
     ) -> Result<RowCompletion, SourceError> {
         self.wait_for_commit(search.transaction).await?;
 
-        let rows = match self.query_text_rows(OPERATION, &search.to_sql()).await {
-            Err(error) if is_out_of_reach(&error) => return Ok(RowCompletion::None),
-            result => result?,
-        };
-        let Some(mut row) = rows.into_iter().next().map(StoredRow::new) else {
-            return Ok(RowCompletion::None);
+        let doubt = match self.query_text_rows(OPERATION, &search.to_sql()).await {
+            Ok(rows) => {
+                let Some(mut row) = rows.into_iter().next().map(StoredRow::new) else {
+                    return Ok(RowCompletion::None);
+                };
+                if row.pop() == Some(search.transaction.0) {
+                    return Ok(RowCompletion::Committed(row));
+                }
+                RowCompletion::Uncertain
+            }
+            Err(error) if is_out_of_reach(&error) => {
+                RowCompletion::Unreadable(error.sqlstate().unwrap_or_default().to_owned())
+            }
+            Err(error) => return Err(error),
         };
 
-        if row.pop() == Some(search.transaction.0) {
-            Ok(RowCompletion::Committed(row))
+        if self.has_published_updates(search).await? {
+            Ok(RowCompletion::None)
         } else {
-            Ok(RowCompletion::Uncertain)
+            Ok(doubt)
         }
+    }
+
+    /// Returns whether the publication has had updates since before the transaction, so that the stream
+    /// has shown all of them.
+    async fn has_published_updates(&self, search: &RowSearch) -> Result<bool, SourceError> {
+        let Some(publication) = &search.publication else {
+            return Ok(false);
+        };
+
+        let sql = format!(
+            "SELECT 1 FROM pg_catalog.pg_publication WHERE pubname = {} AND pubupdate AND {} > {}",
+            escape_literal(publication.as_str()),
+            age_sql("xmin"),
+            search.transaction.age_sql()
+        );
+        Ok(!self.query_text_rows(OPERATION, &sql).await?.is_empty())
     }
 
     /// Waits until a streamed transaction has ended for other sessions too. It holds the lock on its
@@ -107,8 +136,10 @@ impl RowSearch {
         };
         let conditions = String::from_iter(self.identity.iter().map(equals));
 
+        // A policy that could hide the row then causes an error.
         format!(
-            "{settings}SELECT {columns}, xmin FROM {} WHERE {conditions}{} IS NOT NULL LIMIT 1",
+            "{settings}SET LOCAL row_security = off; \
+             SELECT {columns}, xmin FROM {} WHERE {conditions}{} IS NOT NULL LIMIT 1",
             quoted(&self.table),
             escape_identifier(&self.payload_column)
         )

@@ -68,14 +68,6 @@ impl SourceOptions {
     }
 }
 
-impl super::StreamFacts {
-    /// Returns whether the stream can contain updates. A publication that has yet to be created may have them.
-    pub(crate) fn publishes_updates(&self) -> bool {
-        let publication = self.publication.as_ref();
-        publication.is_none_or(|publication| publication.updates)
-    }
-}
-
 impl PublicationFacts {
     pub(crate) const fn operations(&self) -> Operations {
         Operations {
