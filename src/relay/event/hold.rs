@@ -6,10 +6,12 @@
 //! as without a hold, only later, and resumes by the same counts (rules R3 and R4).
 //!
 //! A large transaction's oldest changes are released early (rule R5). Delivery then stops rather than
-//! send an insert that still lacks its payload, or ignore an update of an event that has left.
+//! send an insert that still lacks its payload, or ignore a change to an event that has left and is
+//! still remembered.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, Hash, Hasher};
+use std::iter::once;
 
 use foldhash::HashMap;
 use foldhash::quality::RandomState;
@@ -23,7 +25,7 @@ use crate::translate::{Event, EventRow, EventTranslator};
 /// An estimate of the memory that a held change takes besides its values.
 const ENTRY_BYTES: usize = 192;
 /// An estimate of the memory that remembering a released event takes.
-const RELEASED_BYTES: usize = 32;
+const RELEASED_BYTES: usize = 96;
 /// The number of changes for which room is kept between transactions.
 const RETAINED_ENTRIES: usize = 1024;
 
@@ -66,10 +68,8 @@ pub(crate) struct TransactionHold<C> {
     index: HashMap<u64, Vec<usize>>,
     /// The number of the first change that is not in the index.
     indexed: usize,
-    /// The hashes of the identity and of the content of each event that was released early.
-    released: HashMap<u64, u64>,
-    /// Whether more events were released than could be remembered.
-    has_forgotten: bool,
+    /// The hashes of the identity and of each used value of the events that were released early.
+    released: HashMap<u64, Box<[u64]>>,
     hasher: RandomState,
 }
 
@@ -82,7 +82,6 @@ impl<C> Default for TransactionHold<C> {
             index: HashMap::default(),
             indexed: 0,
             released: HashMap::default(),
-            has_forgotten: false,
             hasher: RandomState::default(),
         }
     }
@@ -102,11 +101,28 @@ impl RowHasher<'_> {
         Some(self.hash(relation, row, columns.iter().copied()))
     }
 
-    /// Hashes the values from which the row's record is built.
-    fn content(self, relation: RelationId, row: &Row<'_>) -> u64 {
+    /// Returns the columns from which the row's record is built.
+    fn used_columns(self, relation: RelationId, row: &Row<'_>) -> Vec<usize> {
         let plan = self.translator.plan(relation);
         let is_used = |index: &usize| plan.is_some_and(|plan| plan.uses_column(*index));
-        self.hash(relation, row, (0..row.len()).filter(is_used))
+        (0..row.len()).filter(is_used).collect()
+    }
+
+    /// Hashes each used value separately, because an update can omit any of them.
+    fn content(self, relation: RelationId, row: &Row<'_>) -> Box<[u64]> {
+        let columns = self.used_columns(relation, row).into_iter();
+        columns
+            .map(|index| self.hash(relation, row, once(index)))
+            .collect()
+    }
+
+    /// Returns whether an update keeps the values that have this [content](Self::content).
+    fn keeps(self, content: &[u64], relation: RelationId, update: &Row<'_>) -> bool {
+        let columns = self.used_columns(relation, update);
+        columns.into_iter().zip(content).all(|(index, former)| {
+            update.get(index) == Some(Value::Unchanged)
+                || self.hash(relation, update, once(index)) == *former
+        })
     }
 
     fn hash(
@@ -142,11 +158,11 @@ impl<C: HeldChange> TransactionHold<C> {
         self.changes.push_back(change);
     }
 
-    /// Applies an update to its row's event. Returns `false` if another transaction wrote that event.
-    /// `before` needs only the row's identity.
+    /// Applies an update to its row's event. Returns `false` if another transaction wrote that event,
+    /// or it is no longer remembered. `before` needs only the row's identity.
     ///
     /// # Errors
-    /// Fails if the update may have changed an event that was released early.
+    /// Fails if the update changes an event that was released early.
     pub(crate) fn apply_update(
         &mut self,
         relation: RelationId,
@@ -180,15 +196,14 @@ impl<C: HeldChange> TransactionHold<C> {
         }
 
         let after = after.reborrow().with_values_from(&before.reborrow());
-        let content = hasher.content(relation, &after);
         match self.released.remove(&identity) {
-            None if !self.has_forgotten => Ok(false),
-            Some(released) if released == content => {
+            None => Ok(false),
+            Some(content) if hasher.keeps(&content, relation, &after) => {
                 let new_identity = hasher.identity(relation, &after).unwrap_or(identity);
                 self.released.insert(new_identity, content);
                 Ok(true)
             }
-            _ => Err(Failure::Uncommitted(format!(
+            Some(_) => Err(Failure::Uncommitted(format!(
                 "{} was updated in a transaction that is too large to hold until its commit, and may \
                  have been sent without that update; to send the committed values, {RAISE_LIMIT}; to \
                  keep what was sent, set skipped.operations=u",
@@ -284,16 +299,11 @@ impl<C: HeldChange> TransactionHold<C> {
             }
         }
 
-        match release {
-            Release::Excess(limits)
-                if self.released.len() * RELEASED_BYTES >= limits.max_read_bytes() =>
-            {
-                self.has_forgotten = true;
-            }
-            _ => {
-                self.released
-                    .insert(identity, hasher.content(relation, &row));
-            }
+        let is_full = matches!(release, Release::Excess(limits)
+            if self.released.len() * RELEASED_BYTES >= limits.max_read_bytes());
+        if !is_full {
+            self.released
+                .insert(identity, hasher.content(relation, &row));
         }
         Ok(true)
     }
@@ -301,7 +311,6 @@ impl<C: HeldChange> TransactionHold<C> {
     fn end_transaction(&mut self) {
         self.changes.shrink_to(RETAINED_ENTRIES);
         self.first = 0;
-        self.has_forgotten = false;
 
         if std::mem::take(&mut self.indexed) > 0 || self.released.capacity() > 0 {
             self.index = HashMap::default();

@@ -175,6 +175,28 @@ async fn update_keeps_toasted_values_and_can_change_the_key() {
     assert_eq!(read_until(&deployment, 21).await, expected);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn unmapped_column_can_be_updated_in_a_transaction_of_any_size() {
+    let mut deployment = with_own_mapping(wal().await).await;
+    deployment.set("producer.override.batch.size", "10000");
+    deployment.set(QUEUE_BYTES, "70000");
+    let storage = format!("ALTER TABLE {OUTBOX} ALTER payload SET STORAGE EXTERNAL");
+    commit(&deployment, &[storage]).await;
+    deployment.start().await;
+
+    // The update omits the TOASTed payloads, and there are more events than can be remembered.
+    let statements = [
+        format!(
+            "INSERT INTO {OUTBOX} (id, aggregatetype, aggregateid, payload) \
+             SELECT id, 'order', 'key', repeat('x', 4000) FROM generate_series(1, 2500) AS id"
+        ),
+        format!("UPDATE {OUTBOX} SET created_at = '2030-01-01'"),
+    ];
+    commit(&deployment, &statements).await;
+    commit(&deployment, &[insert(2501, "'last'")]).await;
+    assert_eq!(read_until(&deployment, 2501).await.len(), 2501);
+}
+
 /// The blocker makes the connector read the transaction again, from the middle.
 #[tokio::test(flavor = "multi_thread")]
 async fn held_transaction_is_resumed_exactly_once() {
