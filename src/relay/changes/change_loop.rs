@@ -19,7 +19,9 @@ use super::scan::EventPosition;
 use super::skip::ChangeSkip;
 use crate::model::{Problem, RelationId, Timestamp, UnsentReason, scale_interval};
 use crate::ops::ConnectorStatus;
-use crate::relay::delivery::{BrokerWait, CheckedWait, Delivery, DeliveryHealth, Transaction};
+use crate::relay::delivery::{
+    BrokerWait, CheckedWait, Delivery, DeliveryHealth, Transaction, WaitStrategy,
+};
 use crate::relay::error::{EventLocation, Failure, ProtocolViolation};
 use crate::relay::event::{EventSender, event_from_row};
 use crate::relay::gaps::changes::ChangeLedger;
@@ -126,6 +128,7 @@ impl ChangeLoop<'_, '_> {
             let has_more = batch.has_more;
             self.send_batch(batch).await?;
             self.report_distance(has_more);
+            self.wait_for_room().await?;
 
             if let Some(problem) = self.session.holdup() {
                 *self.obstacle = Some(problem);
@@ -268,12 +271,7 @@ impl ChangeLoop<'_, '_> {
         let session = &*self.session;
         let status = self.status;
         let pings = AtomicU32::new(0);
-        let check = async |_| {
-            if pings.fetch_add(1, Ordering::Relaxed) == MAX_PINGS_UNREAD {
-                session.stop_reading();
-            }
-            Ok(status.alive_during(session.ping()).await?)
-        };
+        let check = async |_| ping(session, status, &pings).await;
 
         let mut sender = EventSender {
             delivery: &mut *self.delivery,
@@ -295,6 +293,29 @@ impl ChangeLoop<'_, '_> {
         let position = Position::outside_wal_at(committed);
         let sent = sender.send(event, position, EventLocation::ChangeTable);
         sent.await?.check()
+    }
+
+    /// Waits as [`Self::send`] does, until the held changes fit beside the events in flight (rule R5).
+    async fn wait_for_room(&mut self) -> Result<(), Failure> {
+        let session = &*self.session;
+        let status = self.status;
+        let pings = AtomicU32::new(0);
+        let check = async |_| ping(session, status, &pings).await;
+
+        let mut waiter = CheckedWait {
+            wait: BrokerWait {
+                health: &mut self.health,
+                stop: self.stop,
+                status,
+            },
+            next_check: &mut self.state.next_ping,
+            interval: scale_interval(PING_INTERVAL),
+            check,
+        };
+        while !self.delivery.can_hold(self.state.hold.size()) {
+            waiter.wait(self.delivery).await?;
+        }
+        Ok(())
     }
 
     /// Ends the open transaction. Without one, the log has only moved past other tables' changes.
@@ -408,4 +429,16 @@ impl ChangeLoop<'_, '_> {
         let flush = self.recorder.flush(session, self.progress, self.stop);
         self.status.alive_during(Box::pin(flush)).await
     }
+}
+
+/// Checks the claim during a wait for the broker. `pings` counts the checks of that wait.
+async fn ping(
+    session: &dyn ChangeSession,
+    status: &ConnectorStatus,
+    pings: &AtomicU32,
+) -> Result<(), Failure> {
+    if pings.fetch_add(1, Ordering::Relaxed) == MAX_PINGS_UNREAD {
+        session.stop_reading();
+    }
+    Ok(status.alive_during(session.ping()).await?)
 }

@@ -42,6 +42,11 @@ impl HeldChange for HeldInsert {
 }
 
 impl ChangeHold {
+    /// See [`TransactionHold::size`].
+    pub(super) fn size(&self) -> usize {
+        self.hold.size()
+    }
+
     /// Takes a batch, once [`Self::next_change`] has exhausted the previous one.
     pub(super) fn receive(&mut self, changes: Vec<Change>) {
         self.received = changes.into_iter();

@@ -25,6 +25,13 @@ impl Delivery {
         }
     }
 
+    /// Returns whether a loop that holds `held` bytes of changes may read more. They share the limit
+    /// with the events in flight.
+    pub(in crate::relay) fn can_hold(&self, held: usize) -> bool {
+        let bytes = self.window.in_flight_bytes() + held;
+        held == 0 || self.in_flight() == 0 || bytes <= self.limits.max_queue_bytes
+    }
+
     /// Takes over the limits that the worker has assigned, if any. Events in flight are unaffected.
     pub(super) fn update_limits(&mut self) {
         let Some((events, bytes)) = self.status.assigned_limits() else {

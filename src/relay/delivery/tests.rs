@@ -119,6 +119,19 @@ fn acknowledge(delivery: &mut Delivery, sequence: u64) -> Result<(), Failure> {
 }
 
 #[tokio::test]
+async fn held_changes_share_the_limit_with_the_events_in_flight() {
+    let mut delivery = with_one_event(open_delivery().await, 100);
+    let room = LIMITS.max_queue_bytes - RECORD.size();
+    assert!(delivery.can_hold(room));
+    assert!(!delivery.can_hold(room + 1));
+
+    // No wait could free anything more.
+    acknowledge(&mut delivery, 0).unwrap();
+    assert!(delivery.can_hold(LIMITS.max_queue_bytes + 1));
+    delivery.close().await;
+}
+
+#[tokio::test]
 async fn positions_of_an_earlier_timeline_are_not_confirmed() {
     let on_timeline = |timeline| SystemIdentity {
         system_id: "7".to_owned(),

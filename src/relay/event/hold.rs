@@ -29,7 +29,8 @@ const RELEASED_BYTES: usize = 96;
 /// The number of changes for which room is kept between transactions.
 const RETAINED_ENTRIES: usize = 1024;
 
-const RAISE_LIMIT: &str = "raise max.queue.size.in.bytes, and restart outboxd";
+const RAISE_LIMIT: &str = "raise max.queue.size.in.bytes, and also outboxd.memory.budget.bytes if that is \
+    set or this is a worker, and restart outboxd";
 
 /// A change as its log has delivered it.
 pub(crate) trait HeldChange {
@@ -146,6 +147,11 @@ impl RowHasher<'_> {
 impl<C: HeldChange> TransactionHold<C> {
     pub(crate) fn is_empty(&self) -> bool {
         self.changes.is_empty()
+    }
+
+    /// Returns an estimate of the memory in use, which counts against the limit on bytes in flight.
+    pub(crate) fn size(&self) -> usize {
+        self.bytes + self.released.len() * RELEASED_BYTES
     }
 
     pub(crate) fn has_changes_of(&self, relation: RelationId) -> bool {

@@ -123,6 +123,11 @@ impl MessageHold {
         )
     }
 
+    /// See [`TransactionHold::size`].
+    pub(super) fn size(&self) -> usize {
+        self.hold.size()
+    }
+
     /// Returns the publication if only its later transactions may come with their updates.
     pub(super) fn recent_publication(&self) -> Option<&PublicationName> {
         match &self.evidence {

@@ -24,7 +24,7 @@ use super::live_stream::LiveStream;
 use crate::config::PoisonPolicy;
 use crate::model::{Lsn, Relation, UnsentReason};
 use crate::ops::ConnectorStatus;
-use crate::relay::delivery::{BrokerWait, Delivery};
+use crate::relay::delivery::{BrokerWait, Delivery, WaitStrategy};
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::{EventSender, Release};
 use crate::relay::failpoint::{self, CrashPoint};
@@ -102,6 +102,11 @@ impl WalLoop<'_> {
             self.stream.confirm_acknowledged(self.delivery).await?;
             if self.can_stop() {
                 return Ok(());
+            }
+
+            while !self.delivery.can_hold(self.hold.size()) {
+                let mut waiter = &mut self.stream;
+                waiter.wait(self.delivery).await?;
             }
 
             self.stream.check_health(self.delivery)?;

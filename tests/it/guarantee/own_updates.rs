@@ -123,6 +123,7 @@ pub async fn transaction_is_too_large_to_hold(source: Box<dyn Source>) {
         message.contains("event 1 from") && message.contains(QUEUE_BYTES),
         "{message}"
     );
+    assert!(message.contains("outboxd.memory.budget.bytes"), "{message}");
     assert!(deployment.read_records().is_empty());
 
     deployment.set(QUEUE_BYTES, "200000");
