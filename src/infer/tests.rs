@@ -229,7 +229,7 @@ fn missing_or_conflicting_status_values_are_questions() {
         status text / NEW; LATER; SENT / ? / status = 'SENT'
         status NEW|SENT|FAILED|DEAD / / ? / status = 'SENT'
         status text, retries int / sent 0; failed 1; failed 5; new 0 / ? / status = 'sent'
-        status text, retry_at tz? / sent -; failed @20; new - / ? / status = 'sent', retry_at = NULL
+        status text, retry_at tz? / sent -; failed @20; new - / ? / status = 'sent'
         status text, sent_at tz? / NEW @10; NEW - / ? / ?
         status int / 0; 1; 2 / ? / ?
         hook_status text / DONE; NEW / ? / hook_status = 'DONE'

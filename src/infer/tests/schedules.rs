@@ -18,8 +18,8 @@ fn time_that_rows_wait_for_is_a_question_whatever_its_name() {
         "
         sent_at tz?, release_at tz? / @10 -; - @20 / ?
         sent bool, created_at tz, ab tz / t @09 @09; f @11 @20 / ?
-        sent bool, valid_from tz? / t -; f @20 / ?
-        sent bool, occurred_at tz / t @09; f @20 / ?
+        sent bool, valid_from tz? / t -; f 2026-01-01T20:00:00+00 / ?
+        sent bool, occurred_at tz / t @09; f 2026-01-01T20:00:00+00 / ?
         sent bool, created_at ts, fire_at ts? / t @12 -; f @07 @09 / ?
         sent bool, wake int 0 / t 0; f 1767300000000 / ?
         sent bool, wake text? / t -; f 2026-01-02T10:00:00Z / ?
