@@ -57,7 +57,7 @@ impl EventTranslator {
         let mut migration = "added";
         let mut remedy = format!(
             "to deliver the events from before that migration, run outboxd with the former value of \
-             {option} until `outboxd check FILE` passes with the new one"
+             {option} until `outboxd check FILE` with the new one names no such event"
         );
         if later.possibly_renamed.contains(&column) {
             migration = "renamed or added";
