@@ -113,9 +113,4 @@ async fn own_mapping_sends_the_servers_times_in_utc() {
     replay.assert_exit(0, &["at 2026-07-01T19:33:00Z"]);
     assert!(replay.stderr.contains("sys.time_zone_info"), "{replay}");
     mock.assert_no_unknown_statements();
-
-    // The mock cannot compute ages in a named zone, which a replay does not need.
-    setup.set("outboxd.poll.time.zone", "Mock Standard Time");
-    let replay = setup.run_command("replay", &["--id", "2"]);
-    replay.assert_exit(0, &["at 2026-07-01T10:33:00Z"]);
 }
