@@ -86,6 +86,7 @@ impl<'a> Row<'a> {
     }
 
     /// Returns the same values with a shorter lifetime, which a row cannot be coerced to.
+    #[expect(clippy::map_clone, reason = "the closure shortens the lifetime")]
     pub(crate) fn reborrow(&self) -> Row<'_> {
         let values = self.values.iter().map(|value| -> Value<'_> { *value });
         Row::new(values).with_defects(self.defects)
