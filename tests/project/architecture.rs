@@ -4,7 +4,6 @@ mod embedded_files;
 mod file_graph;
 mod imports;
 mod layers;
-mod public_items;
 mod released;
 
 use std::path::{Path, PathBuf};
