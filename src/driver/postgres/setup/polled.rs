@@ -224,7 +224,7 @@ fn create_table_sql(name: &TableName, config: &PostgresSettings) -> String {
     format!(
         "{}
 ALTER TABLE {quoted}
-    ADD COLUMN position bigint GENERATED ALWAYS AS IDENTITY UNIQUE,
+    ADD UNIQUE (position),
     ADD COLUMN processed_on_utc timestamptz,
     ADD COLUMN attempts integer NOT NULL DEFAULT 0,
     ADD COLUMN last_error varchar(500);
