@@ -19,6 +19,9 @@ EXEMPT = [
     "WITH preceding AS",
     # Only the statistics of PostgreSQL 15 and later are worth waiting for.
     "pg_catalog.split_part(l.virtualxid",
+    # Only the other databases can have rows whose order is unknown.
+    "SELECT 1 AS delivered FROM",
+    "HAVING COUNT(*) > 1",
     # Only printed, as a suggested fix.
     "DISABLE ROW LEVEL SECURITY",
     # Part of the Rust API, but not called by outboxd.

@@ -73,10 +73,6 @@ async fn check_suggests_sql_that_fixes_polled_table() {
             "has no partial index on pending rows",
         ),
         (
-            "ALTER TABLE outbox_messages ALTER id SET CACHE 20",
-            "caches 20 values per session",
-        ),
-        (
             "ALTER TABLE outbox_messages DROP attempts, DROP last_error",
             "no column for counting delivery attempts",
         ),
@@ -85,9 +81,10 @@ async fn check_suggests_sql_that_fixes_polled_table() {
             "the reason is only logged",
         ),
         (
-            "ALTER TABLE outbox_messages DROP created_on_utc",
-            "outbox_lag_seconds is 0",
+            "ALTER TABLE outbox_messages DROP created_on_utc, ALTER id SET CACHE 20",
+            "caches 20 values per session",
         ),
+        ("", "outbox_lag_seconds is 0"),
         (
             "ALTER TABLE outbox_messages DROP processed_on_utc",
             "no column that marks rows as delivered",
