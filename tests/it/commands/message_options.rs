@@ -256,7 +256,7 @@ async fn setup_creates_the_selected_columns_and_check_requires_their_publication
                FROM information_schema.columns WHERE table_name = 'outbox'";
     assert_eq!(
         database.query_text(sql).await.unwrap(),
-        "id uuid, type text, payload jsonb, created_at timestamptz, meta jsonb"
+        "id uuid, type text, payload jsonb, created_at timestamptz, meta jsonb, position int8"
     );
     if skip_before_postgres(15) {
         return;
