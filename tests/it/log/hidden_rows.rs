@@ -175,7 +175,7 @@ async fn generated_column_is_identical_in_snapshot_stream_and_replay() {
     database.wait_until_confirmed().await;
     assert_eq!(outboxd.stop().await, 0);
     setup
-        .run_command("replay", &["--since", "yesterday", "--apply"])
+        .run_command("replay", &["--all", "--apply"])
         .assert_exit(0, &[]);
     let topic = format!("{}.claim.events", database.name);
     let records = topic::read_all(&database.services.kafka, &topic);

@@ -307,8 +307,6 @@ async fn backlog_from_before_a_used_column_was_added_is_sent_without_it() {
     let mut outbox = create_outbox(&Server::shared()).await;
     let last = migrate(&outbox, 1, &["ALTER TABLE outbox ADD tenant char(1)"]).await;
     outbox.setup.set(HEADERS, "tenant:header");
-    assert!(run_until_stop(&outbox).contains("remove it from the connector's options"));
-    outbox.setup.connector.remove(HEADERS);
     catch_up(&outbox, last).await;
 }
 

@@ -110,12 +110,14 @@ async fn server_that_refuses_the_space_needs_an_index() {
     let rows = 6 * ROWS;
     database.execute(&insert_reversed("outbox", 1, rows)).await;
     let limit = format!(
-        "ALTER DATABASE {0} SET temp_file_limit = '300kB'; ALTER DATABASE {0} SET work_mem = '64kB'",
+        "ALTER DATABASE {0} SET temp_file_limit = '300kB'; ALTER DATABASE {0} SET work_mem = '256kB'",
         database.name
     );
     database.execute(&limit).await;
 
-    let setup = setup(&database);
+    let mut setup = setup(&database);
+    // The server stores the result of each FETCH too, so a batch must fit into its memory.
+    setup.set("max.queue.size.in.bytes", "1048576");
     setup
         .run_command("check", &[])
         .assert_exit(0, &["of temporary space"]);
