@@ -31,6 +31,8 @@ pub(in crate::source) struct Pass {
     pub(in crate::source) horizon: u64,
     /// The transactions below the horizon that were still open. The source fills it in.
     pub(in crate::source) open: Vec<u64>,
+    /// The rows that have been read, but that the position does not exclude. The source fills it in.
+    pub(in crate::source) tied: Vec<RowId>,
     ends: Instant,
 }
 
@@ -140,6 +142,7 @@ impl<'r> PassCollector<'r> {
             after,
             horizon: self.pass.map_or(horizon, |pass| pass.horizon),
             open: Vec::new(),
+            tied: Vec::new(),
             ends: self.pass.map_or(clock::now() + duration, |pass| pass.ends),
         });
         let batch = Batch::Rows {

@@ -7,7 +7,7 @@ use super::dialect::array_literal;
 use super::rows::{TransactionSnapshot, protocol_error};
 use super::targets::parse_ctid;
 use crate::source::poll::ordered::{Pass, PassCollector, RowVersion};
-use crate::source::poll::{Batch, Cursor, Listing, ReadRequest, Share, TableMapping};
+use crate::source::poll::{Batch, Cursor, Listing, PolledRow, ReadRequest, Share, TableMapping};
 use crate::source::postgres::{Database, SourceError};
 use crate::source::table::StoredRow;
 
@@ -40,6 +40,8 @@ impl TableMapping {
             pass.as_ref()
                 .map(|pass| self.follows(pass, write_order_after)),
         );
+        let tied = pass.iter().flat_map(|pass| pass.tied.iter().cloned());
+        conditions.extend(self.exclusion(tied));
         let sql = format!(
             "SELECT {}, ctid, {} AS outboxd_horizon FROM {} WHERE {} ORDER BY {order} LIMIT {}{}",
             self.sql().select_list(self.version().0),
@@ -49,10 +51,15 @@ impl TableMapping {
             request.limit,
             share.lock_clause()
         );
-        let (batch, next) = self
+        let (batch, mut next) = self
             .collect(database, share, cursor, request, sql, pass)
             .await?;
 
+        if let (Some(next), Some(count), Batch::Rows { rows, .. }) =
+            (&mut next, write_order_after, &batch)
+        {
+            next.tied = Vec::from_iter(self.last_ties(rows, count).map(|row| row.id().clone()));
+        }
         if !is_locking && self.needs_listing(&batch, request, next.is_some()) {
             cursor.listing = Some(Listing::for_backlog(request.limit));
         } else {
@@ -80,7 +87,7 @@ impl TableMapping {
     }
 
     /// Returns the condition for the rows after the position of a pass. No index has the order of
-    /// writing, so the rows that it decides between are read again.
+    /// writing, so this includes all rows that tie with the last one.
     fn follows(&self, pass: &Pass, write_order_after: Option<usize>) -> String {
         let mut columns = self.order_columns();
         let mut operator = ">";
@@ -112,11 +119,22 @@ impl TableMapping {
         let Some(count) = self.keys.write_order_after else {
             return false;
         };
-        let last_quarter = rows.get(rows.len() * 3 / 4).zip(rows.last());
-        last_quarter.is_none_or(|(first, last)| {
-            let mut columns = self.keys.order.iter().take(count);
-            columns.all(|index| first.values.get(*index).ok() == last.values.get(*index).ok())
-        })
+        self.last_ties(rows, count).count() * 4 >= rows.len()
+    }
+
+    /// Returns the rows that have the last one's values in the first `count` order columns.
+    fn last_ties<'r>(
+        &'r self,
+        rows: &'r [PolledRow],
+        count: usize,
+    ) -> impl Iterator<Item = &'r PolledRow> {
+        let position = move |row: &'r PolledRow| {
+            let columns = self.keys.order.iter().take(count);
+            Vec::from_iter(columns.map(|index| row.values.get(*index).ok()))
+        };
+        let last = rows.last().map(position);
+        let rows = rows.iter().rev();
+        rows.take_while(move |row| Some(position(row)) == last)
     }
 
     /// Runs a query whose rows end with their `ctid` and a horizon. Returns them, and the pass that can
