@@ -353,7 +353,7 @@ async fn replay_resends_delivered_rows_in_order() {
         .run_command("replay", &["--aggregate", "a"])
         .assert_exit(0, &["2 events would be sent again"]);
     polled
-        .run_command("replay", &["--since", "yesterday", "--apply"])
+        .run_command("replay", &["--all", "--apply"])
         .assert_exit(0, &["3 events sent again"]);
     let topic = format!("outbox.event.{kind}");
     let sent = topic::read_all(&database.services.kafka, &topic);

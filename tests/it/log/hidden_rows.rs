@@ -50,7 +50,7 @@ async fn rows_hidden_by_row_level_security_are_reported() {
     assert_eq!(code, 3, "{output}");
     assert!(output.contains(expected), "{output}");
     assert_eq!(database.slot_column("slot_name").await, None);
-    let replay = || setup.run_command("replay", &["--since", "yesterday"]);
+    let replay = || setup.run_command("replay", &["--all"]);
     let output = replay();
     assert_eq!(output.code, 1, "{output}");
     assert!(output.stderr.contains(expected), "{output}");

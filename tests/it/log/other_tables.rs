@@ -86,7 +86,7 @@ async fn heartbeat_table_is_ignored_by_all_commands() {
         .run_command("status", &[])
         .assert_exit(0, &["1 event"]);
     setup
-        .run_command("replay", &["--since", "yesterday"])
+        .run_command("replay", &["--all"])
         .assert_exit(0, &["4 events"]);
 }
 

@@ -131,7 +131,7 @@ async fn credentials_runbook_rotates_password() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn publish_again_runbook_resends_events() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut database = TestDatabase::with_outbox(Services::shared()).await;
     let setup = setup(&database);
     let outboxd = setup.start().await;
     let mut ids = Vec::new();
@@ -139,6 +139,8 @@ async fn publish_again_runbook_resends_events() {
         ids.push(database.insert_event(key, "{}").await.to_string());
     }
     wait_for_delivery(&outboxd, &database).await;
+    // A session reports its inserts when it ends, and `replay` needs their count for a new table.
+    database.reconnect().await;
     let mut runbook = RunbookRunner::open("publish-again", &database, &setup);
     runbook.set_variable("SINCE", "yesterday");
     runbook.set_variable("AGGREGATE", "CLM-2");
