@@ -14,6 +14,7 @@ mod updates;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use pg_walstream::{ColumnInfo, LogicalReplicationMessage as Message};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -44,6 +45,30 @@ struct StoredCase {
 
 /// Name, type, type modifier, NOT NULL, membership of the primary key, and default expression.
 type StoredColumn = (String, u32, i32, bool, bool, Option<String>);
+
+/// Returns the [`StoredCase::messages`] of a transaction that makes these changes to `public.outbox`.
+fn encode_transaction(
+    replica_identity: u8,
+    columns: Vec<ColumnInfo>,
+    changes: impl IntoIterator<Item = Message>,
+) -> Vec<String> {
+    let start = [
+        Message::Begin {
+            final_lsn: 1,
+            timestamp: 0,
+            xid: 1,
+        },
+        Message::Relation {
+            relation_id: 1,
+            namespace: "public".into(),
+            relation_name: "outbox".into(),
+            replica_identity,
+            columns,
+        },
+    ];
+    let encode = |message| STANDARD.encode(pg_walstream::encode_message_to_bytes(&message, 1));
+    start.into_iter().chain(changes).map(encode).collect()
+}
 
 impl Catalog for StoredCase {
     async fn relation_facts(&self, _: &Relation, _: TypeNames) -> Result<TableFacts, SourceError> {

@@ -36,29 +36,14 @@ async fn record_of_nulls(options: &[(&str, &str)]) -> Record {
         value.map_or_else(ColumnData::null, |text| ColumnData::text(text.into()))
     });
 
-    let messages = [
-        Message::Begin {
-            final_lsn: 1,
-            timestamp: 0,
-            xid: 1,
-        },
-        Message::Relation {
-            relation_id: 1,
-            namespace: "public".into(),
-            relation_name: "outbox".into(),
-            replica_identity: b'd',
-            columns: described.into(),
-        },
-        Message::Insert {
-            relation_id: 1,
-            tuple: TupleData::new(Vec::from(values)),
-        },
-    ];
-    let encode = |message| STANDARD.encode(pg_walstream::encode_message_to_bytes(&message, 1));
+    let insert = Message::Insert {
+        relation_id: 1,
+        tuple: TupleData::new(Vec::from(values)),
+    };
     let case = StoredCase {
         name: "nulls".to_owned(),
         columns: stored.into(),
-        messages: messages.map(encode).into(),
+        messages: encode_transaction(b'd', described.into(), [insert]),
     };
 
     let mut connector = json!({

@@ -63,25 +63,13 @@ pub(super) fn two_events(aggregate_type: &str) -> StoredCase {
             tuple: TupleData::new(values.collect()),
         }
     };
-    let messages = [
-        Message::Begin {
-            final_lsn: 1,
-            timestamp: 0,
-            xid: 1,
-        },
-        Message::Relation {
-            relation_id: 1,
-            namespace: "public".into(),
-            relation_name: "outbox".into(),
-            replica_identity: b'd',
-            columns: Vec::from(columns.map(|(name, oid, modifier, _)| {
-                ColumnInfo::new(u8::from(name == "id"), name.to_owned(), oid.0, modifier)
-            })),
-        },
+    let described = columns.map(|(name, oid, modifier, _)| {
+        ColumnInfo::new(u8::from(name == "id"), name.to_owned(), oid.0, modifier)
+    });
+    let inserts = [
         insert(1, Some(r#"{"name": "Zoë", "total": 12.50}"#)),
         insert(2, None),
     ];
-    let encode = |message| STANDARD.encode(pg_walstream::encode_message_to_bytes(&message, 1));
     StoredCase {
         name: aggregate_type.to_owned(),
         columns: Vec::from(columns.map(|(name, oid, modifier, not_null)| {
@@ -94,7 +82,7 @@ pub(super) fn two_events(aggregate_type: &str) -> StoredCase {
                 None,
             )
         })),
-        messages: messages.map(encode).into(),
+        messages: encode_transaction(b'd', described.into(), inserts),
     }
 }
 

@@ -59,25 +59,10 @@ fn transaction(id_type: TypeOid, changes: Vec<Message>) -> StoredCase {
     });
     let stored = columns.map(|(name, oid)| (name.to_owned(), oid.0, -1, true, name == "id", None));
 
-    let start = [
-        Message::Begin {
-            final_lsn: 1,
-            timestamp: 0,
-            xid: 1,
-        },
-        Message::Relation {
-            relation_id: 1,
-            namespace: "public".into(),
-            relation_name: "outbox".into(),
-            replica_identity: b'i',
-            columns: described.into(),
-        },
-    ];
-    let encode = |message| STANDARD.encode(pg_walstream::encode_message_to_bytes(&message, 1));
     StoredCase {
         name: "updates".to_owned(),
         columns: stored.into(),
-        messages: start.into_iter().chain(changes).map(encode).collect(),
+        messages: encode_transaction(b'i', described.into(), changes),
     }
 }
 
