@@ -234,12 +234,19 @@ impl TableMapping {
 
     /// Returns the order in which rows are sent, for [`RowSelection::order_by`].
     pub(crate) fn selection_order(&self) -> Vec<String> {
+        let names = self.sending_order(RowSelection::WRITE_ORDER);
+        names.into_iter().map(str::to_owned).collect()
+    }
+
+    /// Returns the columns in whose order rows are sent, followed by the name `write_order` if the
+    /// order of writing breaks their ties.
+    pub(in crate::source) fn sending_order(&self, write_order: &'static str) -> Vec<&str> {
         let mut names = self.order_columns();
         if let Some(count) = self.keys.write_order_after {
             names.truncate(count);
-            names.push(RowSelection::WRITE_ORDER);
+            names.push(write_order);
         }
-        names.into_iter().map(str::to_owned).collect()
+        names
     }
 
     /// Returns the columns of an index that has the rows in order, and without ties.

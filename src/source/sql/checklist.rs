@@ -84,15 +84,10 @@ fn describe(table: &TableMapping) -> Finding {
         Keep::Forever => "kept after delivery".to_owned(),
         Keep::Days(days) => format!("deleted {} after delivery", quantity(days, "day", "days")),
     };
-    let mut order = table.order_columns();
-    if let Some(count) = table.keys.write_order_after {
-        order.truncate(count);
-        order.push("insertion");
-    }
     Finding::ok(format!(
         "Table {} can be polled: its rows are read in order of {} and {retention}.",
         table.name(),
-        order.join(", ")
+        table.sending_order("insertion").join(", ")
     ))
 }
 
