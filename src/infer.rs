@@ -192,7 +192,10 @@ impl CandidateTable<'_> {
         ];
         let schedules = StateColumns::infer(self).awaited_schedules();
         let fields = self.fields.iter().filter(|field| {
-            roles.contains(&field.role) || schedules.iter().any(|it| it.index == field.index)
+            let is_schedule = schedules
+                .iter()
+                .any(|schedule| schedule.index == field.index);
+            roles.contains(&field.role) || is_schedule
         });
         fields.map(|field| field.name.as_str()).collect()
     }

@@ -60,7 +60,10 @@ impl<'t> StateColumns<'t> {
 
         let mut conditions = Vec::new();
         for (field, times) in self.untested_times() {
-            if times.has_early_delivery() || schedules.iter().any(|it| it.index == field.index) {
+            let is_schedule = schedules
+                .iter()
+                .any(|schedule| schedule.index == field.index);
+            if times.has_early_delivery() || is_schedule {
                 continue;
             }
 

@@ -7,7 +7,9 @@ use crate::infer::{CandidateTable, DUE_OPTION, Disposal};
 fn choices(columns: &str, rows: &str, dialect: SqlFlavour) -> Vec<String> {
     let settings =
         CandidateTable::new(&survey(columns, rows), dialect).poll_settings(Disposal::Mark);
-    let due = settings.into_iter().find(|it| it.key == DUE_OPTION);
+    let due = settings
+        .into_iter()
+        .find(|setting| setting.key == DUE_OPTION);
     due.expect("a question").choices
 }
 

@@ -125,9 +125,10 @@ pub(super) fn create_outbox_table_sql(name: &TableName, router: &router::RouterS
     let mut columns = event_columns(router, template, &types);
     // An insert without a column list can leave out only the last columns.
     columns.sort_by_key(|(_, definition)| definition.ends_with("IDENTITY"));
-    let columns = columns.into_iter();
-    let columns = columns.map(|(name, rest)| format!("    {} {rest}", escape_identifier(&name)));
-    let columns = Vec::from_iter(columns);
+    let columns: Vec<String> = columns
+        .into_iter()
+        .map(|(name, rest)| format!("    {} {rest}", escape_identifier(&name)))
+        .collect();
     format!(
         "CREATE TABLE IF NOT EXISTS {} (\n{}\n);",
         quoted(name),

@@ -84,7 +84,8 @@ impl MySql {
         let path: String = fields
             .map(|field| format!(".{}", serde_json::Value::from(field.as_str())))
             .collect();
-        let (json, path) = (self.cast_to_text(column), literal(&format!("${path}")));
+        let path = literal(&format!("${path}"));
+        let json = self.cast_to_text(column);
         let field = format!("JSON_EXTRACT({json}, {path})");
         // `JSON_EXTRACT` fails on invalid JSON, so one such row would stop all reads.
         exact(&format!(
