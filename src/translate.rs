@@ -58,7 +58,7 @@ use std::sync::Arc;
 
 use crate::convert::{self, Expansion, ExpansionLimit};
 use crate::model::{
-    AvroConverters, ChangeOptions, NameFilter, RelationId, TableSelection, TopicName,
+    AvroConverters, ChangeOptions, LargeObjects, NameFilter, RelationId, TableSelection, TopicName,
 };
 use crate::router::{self, Router, TransformChain};
 use address::Addressing;
@@ -74,7 +74,7 @@ use tables::{StreamTable, StreamTables};
 pub(crate) use change::excluded_key_column;
 pub(crate) use event::Event;
 pub(crate) use event_row::{ChangePart, EventRow, Operation, ReplicationOrigin};
-pub(crate) use large_objects::LargeObjectColumn;
+pub(crate) use large_objects::{LargeObjectColumn, SuspectedNumber};
 pub(crate) use message::EventMessage;
 pub(crate) use pipeline::Pipeline;
 pub(crate) use position::{Position, SnapshotMarker};
@@ -122,8 +122,8 @@ struct TranslatorSettings {
     changes: Arc<ChangeOptions>,
     topic_prefix: String,
     selection: TableSelection,
-    /// Whether the source's database can have large objects.
-    has_large_objects: bool,
+    /// The source's large objects, if it can have any.
+    large_objects: Option<Arc<dyn LargeObjects>>,
     /// Whether events with a null value are sent.
     sends_null_values: bool,
 }
@@ -199,7 +199,7 @@ impl EventTranslator {
                 changes: config.changes,
                 topic_prefix: config.topic_prefix,
                 selection: config.selection,
-                has_large_objects: false,
+                large_objects: None,
                 sends_null_values: config.null_values,
             },
             arena: Vec::new(),

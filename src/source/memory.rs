@@ -114,6 +114,7 @@ impl PollSource for MemorySource {
             connector: "memory",
             tables: &self.tables,
             messages: None,
+            large_objects: None,
         }
     }
 

@@ -1,6 +1,6 @@
 //! Source settings that affect records.
 
-use crate::model::{NameFilter, TableSelection};
+use crate::model::{LargeObjects, NameFilter, TableSelection};
 
 /// The settings of a source that affect its records.
 #[derive(Clone, Copy)]
@@ -10,14 +10,11 @@ pub struct SourceOrigin<'c> {
     pub(crate) tables: &'c TableSelection,
     /// The prefixes of the logical decoding messages that are events.
     pub(crate) messages: Option<&'c NameFilter>,
+    /// The content that a row can refer to by number, if the database has any such.
+    pub(crate) large_objects: Option<&'c dyn LargeObjects>,
 }
 
 impl SourceOrigin<'_> {
-    /// Returns whether a row can refer to content that is stored outside its table.
-    pub(crate) fn has_large_objects(&self) -> bool {
-        self.is_postgres()
-    }
-
     pub(crate) fn is_postgres(&self) -> bool {
         self.connector == "postgresql"
     }

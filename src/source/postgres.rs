@@ -13,6 +13,7 @@ mod database;
 mod error;
 pub(crate) mod findings;
 mod heartbeat;
+mod large_objects;
 mod options;
 mod polling;
 mod pooler;

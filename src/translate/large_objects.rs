@@ -2,13 +2,19 @@
 //!
 //! The content of a large object is not in its row, so it cannot be sent. Debezium sends the number.
 
+use std::sync::Arc;
+
 use postgres_protocol::escape::escape_identifier;
 
-use super::EventTranslator;
 use super::outbox_table::{OutboxTable, column_name};
 use super::problem::TranslationFailure;
+use super::tables::StreamTable;
+use super::{Event, EventTranslator};
 use crate::model::finding::Finding;
-use crate::model::{ColumnType, Relation, Row, TableFacts, TableName, TypeOid, Value, advice};
+use crate::model::{
+    ColumnType, LargeObjects, Relation, RelationId, Row, TableFacts, TableName, TypeOid, Value,
+    advice,
+};
 use crate::router::MessageOptions;
 
 /// The number of digits of the largest OID.
@@ -20,6 +26,15 @@ pub(crate) struct LargeObjectColumn {
     table: TableName,
     pub(crate) name: String,
     type_oid: TypeOid,
+    /// Whether one of its payloads was the number of an existing large object.
+    has_referred: bool,
+}
+
+/// A payload that only the database can tell from the number of a large object.
+pub(crate) struct SuspectedNumber {
+    table: RelationId,
+    pub(crate) number: u32,
+    pub(crate) objects: Arc<dyn LargeObjects>,
 }
 
 impl LargeObjectColumn {
@@ -38,6 +53,7 @@ impl LargeObjectColumn {
             table: table.clone(),
             name: name.to_owned(),
             type_oid: oid,
+            has_referred: false,
         })
     }
 
@@ -79,8 +95,40 @@ impl LargeObjectColumn {
 
 impl EventTranslator {
     /// Declares that the source's database can have large objects.
-    pub(crate) fn expect_large_objects(&mut self) {
-        self.settings.has_large_objects = true;
+    pub(crate) fn expect_large_objects(&mut self, objects: Arc<dyn LargeObjects>) {
+        self.settings.large_objects = Some(objects);
+    }
+
+    /// Returns the number that must be looked up before this event is sent: the first payload of its
+    /// table that the server could have assigned to a large object. The events are watched because
+    /// the table may be empty whenever it is inspected.
+    pub(crate) fn suspected_number(&self, event: &Event<'_>) -> Option<SuspectedNumber> {
+        let Event::Row(event) = event else {
+            return None;
+        };
+        let table = self.tables.outbox(event.relation)?;
+        let (index, column) = table.watched_payload.as_ref()?;
+        if column.is_certain() || column.has_referred {
+            return None;
+        }
+
+        let number = read_number(&event.row, *index).filter(|it| it.is_user_defined())?;
+        Some(SuspectedNumber {
+            table: event.relation,
+            number: number.0,
+            objects: self.settings.large_objects.clone()?,
+        })
+    }
+
+    /// Takes the database's answer for all numbers in that column.
+    pub(crate) fn judge_number(&mut self, suspect: &SuspectedNumber, is_large_object: bool) {
+        let Some(StreamTable::Outbox(table)) = self.tables.described.get_mut(&suspect.table) else {
+            return;
+        };
+        match &mut table.watched_payload {
+            Some((_, column)) if is_large_object => column.has_referred = true,
+            watched => *watched = None,
+        }
     }
 
     /// Returns the payload's column and its index, if it can hold the number of a large object. Of the
@@ -120,59 +168,35 @@ impl EventTranslator {
         facts: &TableFacts,
     ) -> Option<(usize, LargeObjectColumn)> {
         let column = self.large_object_column(relation, facts);
-        column.filter(|(_, column)| {
-            column.is_certain() || self.settings.has_large_objects && column.is_text()
-        })
+        column.filter(|(_, column)| column.is_certain() || self.settings.large_objects.is_some())
     }
 }
 
 impl OutboxTable {
-    /// Returns a text column if this row has the table's first numeric payload, and the server could
-    /// have assigned that number to a large object. The events are watched because the table may be
-    /// empty whenever it is inspected.
-    ///
-    /// # Errors
-    /// Fails if the payload is certain to be such a number. A log keeps those rows after their column
-    /// has been converted.
-    pub(super) fn watch_payload(
-        &mut self,
-        row: &Row<'_>,
-    ) -> Result<Option<LargeObjectColumn>, TranslationFailure> {
+    /// Fails if this row's payload is known to be the number of a large object. A log keeps those rows
+    /// after their column has been converted.
+    pub(super) fn refuse_large_object(&self, row: &Row<'_>) -> Result<(), TranslationFailure> {
         let Some((index, column)) = &self.watched_payload else {
-            return Ok(None);
+            return Ok(());
         };
-        let Some(Value::Text(text)) = row.get(*index) else {
-            return Ok(None);
-        };
-        if column.is_certain() {
-            return Err(TranslationFailure::Transform(format!(
-                "column '{}' has the number of a large object instead of the event's content; convert the column \
-                 with the SQL that `outboxd check` prints, skip this event, and send its row with `outboxd replay`",
-                column.name
-            )));
+        let is_known = column.is_certain() || column.has_referred;
+        if !is_known || read_number(row, *index).is_none() {
+            return Ok(());
         }
 
-        let Some(number) = parse_oid(text) else {
-            return Ok(None);
-        };
-        let column = self.watched_payload.take().map(|(_, column)| column);
-        Ok(column.filter(|_| number.is_user_defined()))
+        Err(TranslationFailure::Transform(format!(
+            "column '{}' has the number of a large object instead of the event's content; convert the column \
+             with the SQL that `outboxd check` prints, skip this event, and send its row with `outboxd replay`",
+            column.name
+        )))
     }
 }
 
-fn parse_oid(text: &[u8]) -> Option<TypeOid> {
-    if text.len() > MAX_DIGITS {
-        return None;
+fn read_number(row: &Row<'_>, index: usize) -> Option<TypeOid> {
+    match row.get(index)? {
+        Value::Text(text) if text.len() <= MAX_DIGITS => {
+            std::str::from_utf8(text).ok()?.parse().ok().map(TypeOid)
+        }
+        _ => None,
     }
-    std::str::from_utf8(text).ok()?.parse().ok().map(TypeOid)
-}
-
-pub(super) fn warn_about_number(column: &LargeObjectColumn) {
-    tracing::warn!(
-        "A payload in column '{}' of table {} is only a number. If it is the number of a large object, as \
-         JPA's @Lob writes, consumers do not get the content: make the application store the content in the \
-         column. `outboxd check` looks for such rows, and prints the SQL that converts them.",
-        column.name,
-        column.table
-    );
 }

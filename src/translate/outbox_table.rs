@@ -34,8 +34,8 @@ pub(crate) struct OutboxTable {
     pub(super) path: RowPath,
     /// The table's description, if it was registered without the catalog's metadata.
     pub(super) without_facts: Option<Relation>,
-    /// The payload's column and its index, if it refers to large objects, or until a payload shows
-    /// whether it may.
+    /// The payload's column and its index, if it refers to large objects, or until the database
+    /// has shown that it does not.
     pub(super) watched_payload: Option<(usize, LargeObjectColumn)>,
 }
 

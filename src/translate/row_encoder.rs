@@ -1,7 +1,6 @@
 //! The steps that an outbox's rows take both on the shortcut and through the chain.
 
 use super::event_row::EventRow;
-use super::large_objects::warn_about_number;
 use super::outbox_table::{OutboxTable, RoutedTable, RowPath};
 use super::payload::TranslationState;
 use super::position::Position;
@@ -36,9 +35,7 @@ impl RowEncoder<'_> {
         computed_text: &'a mut Vec<u8>,
         document: &'a mut Vec<u8>,
     ) -> Result<Option<EncodedRecord<'a>>, TranslationFailure> {
-        if let Some(column) = table.watch_payload(&event.row)? {
-            warn_about_number(&column);
-        }
+        table.refuse_large_object(&event.row)?;
         if event.old_row.is_some() {
             check_update(&table.plan, &event.row)?;
         }

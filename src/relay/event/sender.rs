@@ -16,7 +16,7 @@ use crate::relay::event::unsent::{self, SendFailure};
 use crate::relay::failpoint;
 use crate::router::SelectorError;
 use crate::translate::avro::UnresolvedSchema;
-use crate::translate::{Event, EventTranslator, Position};
+use crate::translate::{Event, EventTranslator, Position, SuspectedNumber};
 
 /// A sender that passes events from any source to the sink and handles rejected events.
 pub(crate) struct EventSender<'h, W> {
@@ -53,6 +53,9 @@ impl<W: WaitStrategy> EventSender<'_, W> {
         self.delivery.name_next(self.translator, event, location);
 
         // Box the slow paths: they are rare, and their state would enlarge every event's future.
+        if let Some(suspect) = self.translator.suspected_number(event) {
+            Box::pin(self.look_up_number(suspect)).await?;
+        }
         let result = match self.try_send(event, position) {
             Attempt::Done(sent) => Ok(self.account_for(event, sent)),
             Attempt::MustWait => Box::pin(self.wait_and_send(event, position, location)).await,
@@ -145,6 +148,18 @@ impl<W: WaitStrategy> EventSender<'_, W> {
 
         let record = translated.record();
         Ok(self.delivery.send(&record, &mut self.waiter).await?)
+    }
+
+    /// Tells the translator whether a payload is the number of a large object.
+    async fn look_up_number(&mut self, suspect: SuspectedNumber) -> Result<(), Failure> {
+        let answer = suspect.objects.contains(suspect.number).await;
+        let is_large_object = answer.map_err(|cause| {
+            Failure::NotYet(format!(
+                "could not tell whether a payload is the number of a large object: {cause}"
+            ))
+        })?;
+        self.translator.judge_number(&suspect, is_large_object);
+        Ok(())
     }
 
     /// Gives the translator the registry's verdict on a schema.

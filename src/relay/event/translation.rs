@@ -43,8 +43,8 @@ pub(crate) fn build_translator(
     };
     let translator = EventTranslator::new(build_rules(config, origin, &context));
     let mut translator = translator.map_err(Failure::ContextHeaders)?;
-    if origin.has_large_objects() {
-        translator.expect_large_objects();
+    if let Some(objects) = origin.large_objects {
+        translator.expect_large_objects(objects.to_shared());
     }
     Ok(translator)
 }

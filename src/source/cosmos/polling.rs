@@ -44,6 +44,7 @@ impl PollSource for CosmosOptions {
             connector: "cosmosdb",
             tables: &self.tables,
             messages: None,
+            large_objects: None,
         }
     }
 

@@ -228,6 +228,7 @@ impl ChangeSource for MemoryLog {
             connector: "memory",
             tables: &self.tables,
             messages: None,
+            large_objects: None,
         }
     }
 

@@ -60,6 +60,7 @@ impl PollSource for MySqlOptions {
             connector: "mysql",
             tables: &self.tables,
             messages: None,
+            large_objects: None,
         }
     }
 

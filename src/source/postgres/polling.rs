@@ -84,6 +84,7 @@ impl PollSource for SourceOptions {
             connector: "postgresql",
             tables: &self.tables,
             messages: self.messages.as_ref(),
+            large_objects: Some(self),
         }
     }
 

@@ -52,6 +52,7 @@ impl PollSource for SqlServerOptions {
             connector: "sqlserver",
             tables: &self.tables,
             messages: None,
+            large_objects: None,
         }
     }
 

@@ -152,26 +152,51 @@ fn unused_columns_and_raw_bytes_are_not_reported() {
     );
 }
 
-#[test]
-fn only_a_first_number_in_the_range_of_large_objects_is_reported() {
+/// A database whose only large object has the number 17689.
+struct OneLargeObject;
+
+#[async_trait::async_trait]
+impl crate::model::LargeObjects for OneLargeObject {
+    async fn contains(&self, number: u32) -> Result<bool, String> {
+        Ok(number == 17689)
+    }
+
+    fn to_shared(&self) -> std::sync::Arc<dyn crate::model::LargeObjects> {
+        std::sync::Arc::new(Self)
+    }
+}
+
+#[tokio::test]
+async fn first_number_in_the_range_of_large_objects_decides_for_its_column() {
     for (payloads, expected) in [
-        (["{}", "17689", "17690"], [false, true, false]),
-        (["1", "17689", "17690"], [false; 3]),
-        (["4294967296", "17689.5", "a"], [false; 3]),
+        (["17689", "{}", "17690"], ["refused", "sent", "refused"]),
+        (["1", "17689", "a"], ["sent", "refused", "sent"]),
+        (["17690", "17689", "a"], ["sent"; 3]),
+        (["4294967296", "17689.5", "a"], ["sent"; 3]),
     ] {
         let mut translator = EventTranslator::new(config(["t", "id", "content", ""])).unwrap();
-        translator.expect_large_objects();
+        translator.expect_large_objects(std::sync::Arc::new(OneLargeObject));
         translator
             .register_relation(&relation(), &TableFacts::default())
             .unwrap();
-        let Ok(StreamTable::Outbox(table)) = translator.tables.table_to_encode(RelationId(1))
-        else {
-            panic!("the table is not an outbox");
-        };
-        let reported = payloads.map(|payload| {
-            let row = Row::new([Value::Null, Value::Null, Value::Text(payload.as_bytes())]);
-            table.watch_payload(&row).unwrap().is_some()
-        });
-        assert_eq!(reported, expected, "{payloads:?}");
+
+        let mut outcomes = Vec::new();
+        for payload in payloads {
+            let values = ["7", "paid", payload].map(|text| Value::Text(text.as_bytes()));
+            let row = Row::new(values.into_iter().chain([Value::Null]));
+            let event = Event::Row(EventRow::inserted(relation().id, row));
+            if let Some(suspect) = translator.suspected_number(&event) {
+                let answer = suspect.objects.contains(suspect.number).await;
+                translator.judge_number(&suspect, answer.unwrap());
+            }
+
+            outcomes.push(
+                match translator.translate(&event, Position::outside_wal()) {
+                    Ok(_) => "sent",
+                    Err(_) => "refused",
+                },
+            );
+        }
+        assert_eq!(outcomes, expected, "{payloads:?}");
     }
 }

@@ -39,6 +39,7 @@ impl ChangeSource for BinlogSource {
             connector: "mysql",
             tables: &self.options.tables,
             messages: None,
+            large_objects: None,
         }
     }
 

@@ -102,18 +102,40 @@ async fn other_files_keep_a_placeholder_key_but_no_such_payload() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn check_refuses_large_objects_in_a_text_column() {
-    let database = database_with(
-        "CREATE TABLE outbox (id serial PRIMARY KEY, aggregate_type text, type text, aggregate_id text, payload text);
-         INSERT INTO outbox (payload) VALUES (lo_from_bytea(0, 'content'))",
-    )
-    .await;
+async fn number_of_a_large_object_in_a_text_column_is_not_sent() {
+    for mode in ["log", "poll"] {
+        let database = database_with(
+            "CREATE TABLE outbox (id serial PRIMARY KEY, aggregate_type text DEFAULT 'a', type text,
+                 aggregate_id text, payload text, sent_at timestamptz);
+             INSERT INTO outbox (payload) VALUES ('first')",
+        )
+        .await;
+        let mut setup = Setup::new(&database);
+        setup.set("outboxd.sink.type", "stdout");
+        setup.set("snapshot.mode", "initial");
+        if mode == "poll" {
+            setup.use_polling();
+        }
+        let outboxd = setup.spawn();
+        wait_for_record(&outboxd, "first").await;
 
-    let check = Setup::new(&database).run_command("check", &[]);
-    assert!(
-        check.code != 0 && check.stdout.contains("lo_get"),
-        "{check}"
-    );
+        database
+            .execute("INSERT INTO outbox (payload) VALUES (lo_from_bytea(4000000000, 'content'))")
+            .await;
+        let is_refused = async || {
+            let log = outboxd.warnings_and_errors().concat();
+            log.contains("has the number of a large object")
+                .then_some(())
+        };
+        eventually("the refusal", is_refused).await;
+        assert!(!outboxd.stdout().contains("4000000000"), "{mode}");
+
+        let check = setup.run_command("check", &[]);
+        assert!(
+            check.code != 0 && check.stdout.contains("lo_get"),
+            "{check}"
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,11 +146,14 @@ async fn numbers_that_name_no_large_object_are_payloads() {
          INSERT INTO outbox (payload) VALUES ('17689'), ('9999999999'), (''), (NULL), ('a')",
     )
     .await;
-    let init = NewUser::new(&database).init_with("");
+    let user = NewUser::new(&database);
+    let init = user.init_with("");
     assert!(
         init.code == 0 && !init.stdout.contains("large object"),
         "{init}"
     );
+    let records = run_until(&user, IS_DELIVERED).await;
+    assert!(records.contains("value=17689"), "{records}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
