@@ -21,12 +21,13 @@ use std::time::SystemTime;
 use async_trait::async_trait;
 use serde_json::Value;
 
+pub(crate) use super::table::OrderColumns;
 pub(crate) use obstacle::{Continuity, LogGap, Obstacle, Suspicion};
 pub(crate) use position::{
     ConnectorRows, IDLE_STORE_INTERVAL, LogOrder, PositionStore, SideRecord, SourcePosition,
 };
 pub(crate) use snapshot::{EarlierRows, KeyPart, SnapshotRows, TieSearch};
-pub(crate) use stored_tables::{Deletions, OrderColumns, StoredTables};
+pub(crate) use stored_tables::{Deletions, StoredTables};
 
 use super::table::{StoredRow, Table};
 use super::{DatabaseError, SourceOrigin};

@@ -7,6 +7,7 @@
 //!
 //! - `options`, `mapped` and `mapping` turn the settings into a table's identity, order and row
 //!   states. `problem`, `facts` and `findings` say whether the table can be polled.
+//! - `recorded_order` lends that order to the sources that read a log.
 //! - `batch`, `held` and `cursor` are the request, the result and the position of a read.
 //! - `numbered`, `ordered` and `listing` are the strategies from which a source chooses its reads.
 //! - `share` divides a table between instances, and `peer` describes another instance.
@@ -33,6 +34,7 @@ mod options;
 pub(in crate::source) mod ordered;
 mod peer;
 mod problem;
+mod recorded_order;
 mod share;
 #[cfg(test)]
 pub(in crate::source) mod snapshots;
@@ -72,6 +74,7 @@ pub use options::{Instances, Keep, OnRefusal, Polling, QueueColumns, QueueOption
 pub(crate) use peer::Peer;
 pub(crate) use problem::MappingProblem;
 pub use problem::QueueProblem;
+pub(in crate::source) use recorded_order::recorded_order;
 pub(in crate::source) use share::{Adjustment, OtherClaims};
 pub use share::{Share, Sharing};
 pub use status::{Backlog, DeadRow, DeadSelection, Instance};

@@ -17,6 +17,7 @@ pub use catalog::{
 };
 pub(crate) use coarse_order::{CoarseOrder, are_time_ordered};
 pub(in crate::source) use creation_time::CREATED_NAMES;
+pub(crate) use creation_time::OrderColumns;
 pub use fetch_size::FetchSize;
 pub(in crate::source) use ordered_batch::OrderedBatch;
 pub(in crate::source) use reader::TextVisitor;

@@ -4,17 +4,7 @@ use async_trait::async_trait;
 
 use super::Result;
 use crate::model::{TableName, Timestamp};
-use crate::source::table::{OutboxFacts, RowCondition, Table, TableReader};
-
-/// The columns that record when a table's rows were written.
-pub(crate) struct OrderColumns {
-    /// The column that sorts the rows in that order.
-    pub(crate) order_column: String,
-    /// Whether the server numbers the rows in it. An application may take its numbers from a pool.
-    pub(crate) is_generated: bool,
-    /// The column with a row's creation time, if any.
-    pub(crate) created_column: Option<String>,
-}
+use crate::source::table::{OrderColumns, OutboxFacts, RowCondition, Table, TableReader};
 
 /// What the server knows about the deletion of a table's rows. An audit sees only the rows that
 /// exist, so this decides whether it can prove a gap.

@@ -11,9 +11,9 @@ use super::connection::Connection;
 use super::error::MySqlError;
 use super::options::MySqlOptions;
 use super::queue::{Bound, Layout, list_outboxes};
-use crate::model::{MappingOptions, TableName, Zone};
+use crate::model::{TableName, Zone};
 use crate::source::changes::{Deletions, OrderColumns, Result, StoredTables};
-use crate::source::poll::{ColumnProperties, Keep, QueueColumns, QueueOptions, TableMapping};
+use crate::source::poll::recorded_order;
 use crate::source::table::{OutboxFacts, RowCondition, Table, TableReader};
 
 pub(crate) use row_reader::RowReader;
@@ -43,30 +43,7 @@ pub(super) async fn row_order(
     key: &str,
 ) -> Result<Option<OrderColumns>> {
     let layout = Layout::load(connection, table.name()).await?;
-    let properties = ColumnProperties {
-        unique_keys: layout.unique_keys(),
-        ..ColumnProperties::default()
-    };
-    let options = QueueOptions {
-        // Replay does not mark rows.
-        keep: Keep::NotAtAll,
-        max_attempts: 1,
-        columns: QueueColumns::default(),
-    };
-    let configured = MappingOptions::default();
-    let mapping = TableMapping::resolve(table, &properties, key, &options, &configured);
-    let mapping = mapping.ok().filter(|mapping| !mapping.keys.is_unordered);
-
-    let mut columns = layout.definition.columns.iter();
-    let number = columns.find(|column| column.is_auto_increment);
-    let number = number.map(|column| column.name.as_str());
-    let order_column = number.or(mapping.as_ref().map(TableMapping::order_column));
-    let created_column = mapping.as_ref().and_then(TableMapping::created_column);
-    Ok(order_column.map(|order_column| OrderColumns {
-        order_column: order_column.to_owned(),
-        is_generated: number.is_some(),
-        created_column: created_column.map(str::to_owned),
-    }))
+    Ok(recorded_order(table, &layout.column_properties(), key))
 }
 
 #[async_trait]

@@ -86,7 +86,7 @@ pub(crate) struct ColumnProperties {
     pub(in crate::source) with_default: Vec<String>,
     /// Whether the database knows in which order the rows of a transaction were written.
     pub(in crate::source) has_write_order: bool,
-    /// The columns in which such a database numbers the rows one by one.
+    /// The columns in which the database numbers the rows one by one.
     pub(in crate::source) sequences: Vec<String>,
 }
 

@@ -3,6 +3,16 @@
 use super::{OutboxFacts, Table};
 use crate::model::{Column, TypeOid, find_common_name};
 
+/// The columns that record when a table's rows were written.
+pub(crate) struct OrderColumns {
+    /// The column that sorts the rows in that order.
+    pub(crate) order_column: String,
+    /// Whether the server numbers the rows in it. An application may take its numbers from a pool.
+    pub(crate) is_generated: bool,
+    /// The column with a row's creation time, if any.
+    pub(crate) created_column: Option<String>,
+}
+
 impl OutboxFacts {
     /// Returns the table's timestamp column if exactly one can be a row's creation time.
     pub(crate) fn sole_timestamp_column(&self) -> Option<String> {

@@ -100,7 +100,7 @@ async fn new_outbox_with_tied_rows_waits_for_a_choice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshot_follows_a_date_and_a_time_rather_than_assigned_numbers() {
+async fn stored_rows_follow_a_date_and_a_time_rather_than_assigned_numbers() {
     for (id_type, time_type) in [("char(36)", "date"), ("bigint", "datetime")] {
         let sql = format!(
             "{}; ALTER TABLE outbox MODIFY id {id_type}, ADD created_at {time_type};
@@ -113,6 +113,11 @@ async fn snapshot_follows_a_date_and_a_time_rather_than_assigned_numbers() {
         let records = outbox.wait_for(4).await;
         let sent = Vec::from_iter(records.iter().map(|record| record.value_text()));
         assert_eq!(sent.join(" "), "1 2 3 4", "{time_type}");
+
+        let table = Polled::create(&Server::shared(), &sql).await;
+        let _outboxd = table.setup.spawn();
+        table.wait_until_marked().await;
+        assert_eq!(table.sent(), "1 2 3 4", "{time_type}");
     }
 }
 

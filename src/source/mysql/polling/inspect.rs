@@ -174,9 +174,8 @@ fn map_table(
             default => default.is_some(),
         });
     let properties = ColumnProperties {
-        unique_keys: layout.unique_keys(),
         with_default: with_default.map(|(it, _)| it.name.clone()).collect(),
-        ..ColumnProperties::default()
+        ..layout.column_properties()
     };
     let mut mapping =
         TableMapping::resolve(&with_flags, &properties, &events.key, options, configured)?;

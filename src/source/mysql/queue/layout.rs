@@ -7,6 +7,7 @@ use crate::source::mysql::connection::{Connection, quote, quote_table};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
 use crate::source::mysql::sent_times::read_zones;
+use crate::source::poll::ColumnProperties;
 use crate::source::table::OutboxFacts;
 
 /// A table as it was at one time.
@@ -124,6 +125,24 @@ impl Layout {
     pub(in crate::source::mysql) fn unique_keys(&self) -> Vec<Vec<String>> {
         let indexes = self.indexes.iter().filter(|index| index.is_unique);
         indexes.map(|index| index.columns.clone()).collect()
+    }
+
+    /// Returns the unique keys, and the columns that the server numbers.
+    pub(in crate::source::mysql) fn column_properties(&self) -> ColumnProperties {
+        let columns = self.definition.columns.iter();
+        let sequences = columns.filter(|column| {
+            let default = self.default_expression(&column.name).unwrap_or_default();
+            let default = default.to_lowercase();
+            column.is_auto_increment
+                || ["nextval(", "uuid_short("]
+                    .iter()
+                    .any(|name| default.contains(name))
+        });
+        ColumnProperties {
+            unique_keys: self.unique_keys(),
+            sequences: sequences.map(|column| column.name.clone()).collect(),
+            ..ColumnProperties::default()
+        }
     }
 
     pub(in crate::source::mysql) fn engine(&self) -> Option<&str> {

@@ -32,35 +32,45 @@ pub(super) struct OrderCandidates<'t> {
 }
 
 impl OrderCandidates<'_> {
-    /// Returns the index of the column by which rows are sent unless an order is configured.
+    /// Returns the indexes of the columns by which rows are sent unless an order is configured.
     /// `any_number` is the first unique integer.
     fn choose(
         &self,
         table: &Table,
         properties: &ColumnProperties,
         any_number: Option<usize>,
-    ) -> Option<usize> {
+    ) -> Vec<usize> {
         let index_of = |column: &Column| table.column_index(&column.name);
         let number = self.number.and_then(index_of).or(any_number);
-        let created = self.created.and_then(index_of);
-        if self.is_number_configured || !properties.has_write_order {
-            return number.or(created);
+        if self.is_number_configured {
+            return Vec::from_iter(number);
         }
 
         let sequences = &properties.sequences;
         let named_sequence = self.number.map(|column| &column.name);
         let named_sequence = named_sequence.filter(|name| sequences.contains(name));
         if let Some(sequence) = named_sequence.or(sequences.first()) {
-            return table.column_index(sequence);
+            return Vec::from_iter(table.column_index(sequence));
         }
 
         // Ids are often reserved in blocks, whereas an application counts a `position` itself.
-        let counter = self.number.filter(|column| {
+        let is_counter = self.number.is_some_and(|column| {
             let is_id = column.name.eq_ignore_ascii_case("id");
             !is_id && !properties.with_default.contains(&column.name)
         });
+        let created = self.created.and_then(index_of);
         let created = created.or_else(|| table.column_index(&table.creation_time_column(None)?));
-        counter.and_then(index_of).or(created).or(number)
+
+        match (created.filter(|_| !is_counter), number) {
+            (Some(created), Some(number)) if !properties.has_write_order => vec![created, number],
+            (Some(only), _) | (None, Some(only)) => vec![only],
+            // A date may be the business's own, so it is worse than the order of writing.
+            (None, None) if properties.has_write_order => Vec::new(),
+            (None, None) => {
+                let date = table.sole_date_column();
+                Vec::from_iter(date.and_then(|name| table.column_index(&name)))
+            }
+        }
     }
 }
 
@@ -83,7 +93,7 @@ impl RowKeys {
         let mut order = find_columns(table, MappingOptions::ORDER_BY, &options.order_by)?;
         if order.is_empty() {
             let any_number = (0..columns.len()).find(is_number);
-            order.extend(candidates.choose(table, properties, any_number));
+            order = candidates.choose(table, properties, any_number);
         }
         let is_unordered = order.is_empty();
 

@@ -12,9 +12,11 @@ use crate::source::poll::findings::{mapping_findings, unmappable_table};
 use crate::source::poll::{Instances, Keep, OnRefusal, Polling, QueueColumns, QueueOptions};
 use crate::source::table::Table;
 
-/// Parses `name type [key|null], ...`. The columns marked `key` form the only unique key.
+/// Parses `name type [key|null|assigned], ...`. The columns marked `key` form the only unique key. The
+/// server numbers the integers in it, unless they are `assigned`.
 pub(in crate::source::poll) fn parse_table(definition: &str) -> (Table, ColumnProperties) {
     let (mut columns, mut facts, mut key) = (Vec::new(), Vec::new(), Vec::new());
+    let mut sequences = Vec::new();
     for column in definition.split(", ") {
         let words: Vec<&str> = column.split(' ').collect();
         let type_oid = match words[1] {
@@ -22,6 +24,7 @@ pub(in crate::source::poll) fn parse_table(definition: &str) -> (Table, ColumnPr
             "uuid" => TypeOid::UUID,
             "time" => TypeOid::TIMESTAMPTZ,
             "local" => TypeOid::TIMESTAMP,
+            "date" => TypeOid::DATE,
             "json" => TypeOid::JSONB,
             "bool" => TypeOid::BOOL,
             "varchar" => TypeOid::VARCHAR,
@@ -29,6 +32,9 @@ pub(in crate::source::poll) fn parse_table(definition: &str) -> (Table, ColumnPr
         };
         let (name, is_key) = (words[0].to_owned(), words.contains(&"key"));
         key.extend(is_key.then(|| name.clone()));
+        if is_key && type_oid == TypeOid::INT8 && !words.contains(&"assigned") {
+            sequences.push(name.clone());
+        }
         let column_facts = ColumnFacts {
             column_type: ColumnType::from_oid(type_oid, -1),
             not_null: !words.contains(&"null"),
@@ -58,6 +64,7 @@ pub(in crate::source::poll) fn parse_table(definition: &str) -> (Table, ColumnPr
     };
     let properties = ColumnProperties {
         unique_keys: Vec::from_iter((!key.is_empty()).then_some(key)),
+        sequences,
         ..ColumnProperties::default()
     };
     (table, properties)
@@ -188,6 +195,37 @@ fn order_is_the_sequence_else_the_creation_time() {
             "id int key, created_at time key",
             "due=",
             ("id created_at", false),
+        ),
+        (
+            "id int key assigned, created_at time",
+            "due=",
+            ("created_at id", false),
+        ),
+        (
+            "id int key assigned, inserted time",
+            "due=",
+            ("inserted id", false),
+        ),
+        (
+            "id int key assigned, created_at time",
+            "column.order=id",
+            ("id", true),
+        ),
+        ("id int key assigned, created_on date", "due=", ("id", true)),
+        (
+            "position int key assigned, created_at time",
+            "due=",
+            ("position", true),
+        ),
+        (
+            "code uuid key, id int, created_at time",
+            "due=",
+            ("created_at id code", false),
+        ),
+        (
+            "id uuid key, created_on date",
+            "due=",
+            ("created_on id", false),
         ),
         ("id int key, At time", "order.by=At", ("At id", false)),
         ("id int key, at time", "order.by=id, at", ("id", true)),

@@ -6,7 +6,7 @@ use tokio::sync::OnceCell;
 use super::ChangeLog;
 use crate::model::TableName;
 use crate::source::changes::{Deletions, OrderColumns, Result, StoredTables};
-use crate::source::poll::{Keep, QueueColumns, QueueOptions};
+use crate::source::poll::recorded_order;
 use crate::source::sqlserver::queue::TableUse;
 use crate::source::sqlserver::{Database, RowReader, SqlServerOptions};
 use crate::source::table::{OutboxFacts, RowCondition, Table, TableReader};
@@ -48,18 +48,8 @@ impl StoredTables for SourceTables {
     }
 
     async fn row_order(&self, outbox: &OutboxFacts, key: &str) -> Result<Option<OrderColumns>> {
-        let options = QueueOptions {
-            // Replay does not mark rows.
-            keep: Keep::NotAtAll,
-            max_attempts: 1,
-            columns: QueueColumns::default(),
-        };
-        let queue = self.database.queue(outbox, key, &options).await?.ok();
-        Ok(queue.map(|queue| OrderColumns {
-            order_column: queue.order_column().to_owned(),
-            is_generated: queue.keys.is_numbered,
-            created_column: queue.created_column().map(str::to_owned),
-        }))
+        let properties = self.database.column_properties(outbox).await?;
+        Ok(recorded_order(&outbox.to_table(), &properties, key))
     }
 
     async fn prepare(

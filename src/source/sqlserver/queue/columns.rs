@@ -75,6 +75,12 @@ impl CatalogColumn {
         self.default.as_deref().is_some_and(|sql| !is_null(sql))
     }
 
+    /// Returns whether the server numbers the rows in this column. Its cache is shared by all sessions.
+    pub(super) fn is_sequence(&self) -> bool {
+        let default = self.default.as_deref().unwrap_or_default();
+        self.is_identity || default.to_uppercase().contains("NEXT VALUE FOR")
+    }
+
     fn schema_default(&self) -> Option<String> {
         schema_default(&self.type_name, self.scale, self.default.as_deref()?)
     }

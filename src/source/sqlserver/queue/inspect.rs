@@ -2,7 +2,7 @@
 
 use super::Database;
 use super::catalog::{is_true, query_catalog, text};
-use super::columns::{declared_types, table_columns};
+use super::columns::{CatalogColumn, declared_types, table_columns};
 use super::dialect::{bracketed, quoted};
 use super::indexes::{Index, IndexAdvisor, filtered_identity_key, unique_keys};
 use super::parameters::Parameters;
@@ -40,18 +40,30 @@ pub(in crate::source::sqlserver) fn grant_definitions(table: &TableName, user: &
 }
 
 impl Database {
-    async fn column_properties(
+    pub(in crate::source::sqlserver) async fn column_properties(
         &self,
         outbox: &OutboxFacts,
     ) -> Result<ColumnProperties, SqlServerError> {
         let indexes = self.indexes(&outbox.table.name).await?;
+        let columns = table_columns(&self.session, &outbox.table.name).await?;
         let mut unique_keys = unique_keys(&indexes);
         if unique_keys.is_empty() {
-            let columns = table_columns(&self.session, &outbox.table.name).await?;
             unique_keys.extend(filtered_identity_key(&indexes, &columns));
         }
+
+        // A hidden default that gives a key of integers its values can only be a sequence.
+        let is_hidden_sequence = |column: &CatalogColumn| {
+            let is_key = unique_keys.iter().any(|key| *key == [column.name()]);
+            let is_hidden = column.declares_default && column.default.is_none();
+            is_key && is_hidden && column.type_name.ends_with("int")
+        };
+        let sequences = columns
+            .iter()
+            .filter(|column| column.is_sequence() || is_hidden_sequence(column));
+        let sequences = sequences.map(|column| column.name().to_owned()).collect();
         Ok(ColumnProperties {
             unique_keys,
+            sequences,
             // Reading column defaults requires VIEW DEFINITION, which the user may not have.
             ..ColumnProperties::default()
         })
@@ -162,7 +174,7 @@ impl Database {
             },
             may_delete: is_true(row, 3),
             has_pending_index: pending_index.is_none(),
-            numbers: match order.is_some_and(|column| column.is_identity) {
+            numbers: match order.is_some_and(|column| column.is_sequence()) {
                 true => NumberSource::Database,
                 false => NumberSource::Application,
             },

@@ -51,7 +51,6 @@ impl Surveyor for Database {
             .into_iter()
             .map(|column| {
                 let checks = checks.iter().filter(|row| text(row, 0) == column.name());
-                let default = column.default.as_deref().unwrap_or_default();
                 SurveyColumn {
                     kind: column_kind(&column),
                     column_type: ColumnType::from_oid(
@@ -59,8 +58,7 @@ impl Surveyor for Database {
                         column.column.type_modifier,
                     ),
                     is_nullable: column.is_nullable,
-                    is_auto_increment: column.is_identity
-                        || default.to_uppercase().contains("NEXT VALUE FOR"),
+                    is_auto_increment: column.is_sequence(),
                     is_computed: column.is_computed || column.type_name == "timestamp",
                     labels: Vec::new(),
                     checks: checks.map(|row| text(row, 1)).collect(),
