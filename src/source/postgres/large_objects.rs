@@ -24,7 +24,8 @@ impl LargeObjects for SourceOptions {
 }
 
 async fn look_up(options: &SourceOptions, number: u32) -> Result<bool, SourceError> {
-    let database = Database::connect_with(options, Backend::for_polling(&options.mapping)).await?;
+    // The session holds nothing, so any pooler will do.
+    let database = Database::connect_with(options, Backend::AnyWithLeases).await?;
     let row = database
         .query_one("looking for a large object", QUERY, &[&number])
         .await?;
