@@ -162,6 +162,9 @@ pub(super) fn resolve(
     let routed = outboxes(reader, tables.clone(), &router, &context);
     *tables = add_unrouted(reader, routed, transforms, Arc::clone(&changes), context);
     let changed_deletes = replaced_version::ask(reader, tables, &changes);
+    if let Connector::Postgres(config) = &mut source {
+        changes::add_messages(reader, &mut config.source)?;
+    }
     source.set_router_columns(reader, &router);
     let map = match fixed_topic {
         Some(topic) => Some(TopicMap::to_one(topic)),

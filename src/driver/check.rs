@@ -4,7 +4,7 @@ use super::interface::check_guarantee;
 use super::{Output, select};
 use crate::config::Connector;
 use crate::model::finding::Finding;
-use crate::relay::findings::{Outlook, check_with_sink};
+use crate::relay::findings::{Outlook, check_messages, check_with_sink};
 
 /// Checks the database and the broker independently, so that one failure does not hide another.
 pub(crate) async fn check_connector(config: &Connector, output: &dyn Output) -> Vec<Finding> {
@@ -14,6 +14,10 @@ pub(crate) async fn check_connector(config: &Connector, output: &dyn Output) -> 
         check_guarantee(config, &*driver)
     );
     findings.extend(guarantee.findings);
+    if let Some(config) = config.wal() {
+        let of_messages = Box::pin(check_messages(config, &findings)).await;
+        findings.extend(of_messages);
+    }
 
     if findings.iter().any(Finding::is_failure) {
         findings.retain(|finding| !finding.may_be_consequence);

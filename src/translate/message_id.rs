@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use openssl::sha::Sha256;
 
-use super::{ChangePart, Event, EventRow, EventTranslator, Operation, Position};
+use super::{ChangePart, Event, EventMessage, EventRow, EventTranslator, Operation, Position};
 use crate::model::finding::Finding;
 use crate::model::{Header, Outbox, RateLimit, Relation, TopicName, TypeOid, Value, advice};
 use crate::router::{ID_HEADER, MessageId};
@@ -103,6 +103,15 @@ impl MessageIds {
                 .chain(values),
         );
     }
+
+    /// Computes the digest of a message without the router, which has no ID and can be repeated.
+    fn set_message(&mut self, message: &EventMessage<'_>, position: Position) {
+        self.shares_event_id = true;
+
+        let place = position.lsn.offset().to_be_bytes();
+        let parts = [message.prefix.as_bytes(), place.as_slice(), message.content];
+        self.set_digest(parts.into_iter());
+    }
 }
 
 /// Hashes of the most recent message IDs and of their events' digests.
@@ -169,6 +178,11 @@ impl EventTranslator {
             && let Some(table) = self.tables.unrouted(change.relation)
         {
             return ids.set_change(&table.name.to_string(), change, position);
+        }
+        if let Event::Message(message) = event
+            && self.unrouted_messages.is_some()
+        {
+            return ids.set_message(message, position);
         }
         ids.shares_event_id = false;
 

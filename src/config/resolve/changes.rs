@@ -8,7 +8,10 @@ use crate::config::raw::effect::avro_vendor;
 use crate::config::transforms::Transforms;
 use crate::convert::FieldNames;
 use crate::model::name_adjustment::NameAdjustments;
-use crate::model::{ChangeOptions, DebeziumVersion, KeyColumns, Operations};
+use crate::model::{ChangeOptions, DebeziumVersion, KeyColumns, NameFilter, Operations};
+use crate::source::postgres::SourceOptions;
+
+const MESSAGE_LISTS: [&str; 2] = ["message.prefix.include.list", "message.prefix.exclude.list"];
 
 /// Resolves the options. A connector with the router has never depended on them, so it starts
 /// although one of them is invalid.
@@ -60,6 +63,24 @@ pub(super) fn options(reader: &mut ConfigReader<'_>) -> Option<ChangeOptions> {
         includes_unknown_types: includes_unknown_types?,
         skips_unchanged: skips_unchanged? && version >= DebeziumVersion::new(2, 3),
     })
+}
+
+/// Makes a connector that can send change events read logical decoding messages too, as Debezium does.
+/// Returns `None` if a problem was reported.
+pub(super) fn add_messages(
+    reader: &mut ConfigReader<'_>,
+    source: &mut SourceOptions,
+) -> Option<()> {
+    let sends_changes = source.tables.has_unrouted() && source.tables.has_include_list();
+    if !sends_changes || source.messages.is_some() {
+        return Some(());
+    }
+
+    let filter = name_filter(reader, MESSAGE_LISTS)?;
+    let excludes_all =
+        matches!(&filter, NameFilter::Exclude(list) if list.texts().any(|text| text == ".*"));
+    source.messages = (!excludes_all).then_some(filter);
+    Some(())
 }
 
 pub(super) fn is_skipped(reader: &ConfigReader<'_>, operation: &str) -> bool {

@@ -174,7 +174,7 @@ impl<'c> HoldingSlot<'c> {
             None => return Ok(()),
         };
 
-        let may_have_events = has_table || self.has_had_outbox() || source.messages.is_some();
+        let may_have_events = has_table || self.has_had_outbox() || self.config.expects_messages();
         let has_gap = self.note.as_ref().is_some_and(|note| note.gap.is_some());
         if may_have_events && !has_gap {
             // After a failover, only a note that the new server has too is from its past.

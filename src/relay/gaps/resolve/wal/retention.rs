@@ -136,7 +136,11 @@ fn find_events_without_table(
     table_count: usize,
 ) -> Option<&'static str> {
     let source = &config.source;
-    if source.messages.is_some() && gap.moved_to.is_some() {
+
+    // A routine incident, such as a kill, is no sign that messages exist, or that any were lost.
+    let may_have_messages =
+        config.expects_messages() || source.messages.is_some() && !gap.is_tentative;
+    if may_have_messages && gap.moved_to.is_some() {
         return Some("logical decoding messages have no rows to compare");
     }
 
