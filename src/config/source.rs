@@ -16,6 +16,7 @@ use crate::source::poll::interface::PollSource;
 use crate::source::poll::{MappableSource, Mapped, Polling};
 use crate::source::postgres::SourceOptions;
 use crate::source::sqlserver::SqlServerOptions;
+use crate::source::table::directory::DirectorySource;
 
 /// The configuration of one connector, validated as far as possible without a connection. The
 /// variant depends on the source database.
@@ -178,6 +179,16 @@ impl Connector {
             Self::SqlServer(config) => &mut config.common,
             Self::MySql(config) => &mut config.common,
             Self::Cosmos(config) => &mut config.common,
+        }
+    }
+
+    /// Returns the means to list the database's tables. A Cosmos DB connector names its container.
+    pub(crate) fn directory(&self) -> Option<&dyn DirectorySource> {
+        match self {
+            Self::Postgres(config) => Some(&config.source.options),
+            Self::SqlServer(config) => Some(&config.source.options),
+            Self::MySql(config) => Some(&config.source.options),
+            Self::Cosmos(_) => None,
         }
     }
 

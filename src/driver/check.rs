@@ -1,6 +1,7 @@
 //! Combines the findings about a connector's source and sink.
 
 use super::interface::check_guarantee;
+use super::unlisted::check_unlisted_tables;
 use super::{Output, select};
 use crate::config::Connector;
 use crate::model::finding::Finding;
@@ -9,8 +10,16 @@ use crate::relay::findings::{Outlook, check_messages, check_with_sink};
 /// Checks the database and the broker independently, so that one failure does not hide another.
 pub(crate) async fn check_connector(config: &Connector, output: &dyn Output) -> Vec<Finding> {
     let driver = select(config);
+    let database = async {
+        let (mut findings, sample) = driver.check(output).await;
+        if !findings.iter().any(Finding::is_failure) {
+            findings.extend(check_unlisted_tables(config).await.findings);
+        }
+        (findings, sample)
+    };
+
     let (mut findings, guarantee) = tokio::join!(
-        check_with_sink(config, driver.cleanup_after(), driver.check(output)),
+        check_with_sink(config, driver.cleanup_after(), database),
         check_guarantee(config, &*driver)
     );
     findings.extend(guarantee.findings);

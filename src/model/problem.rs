@@ -149,6 +149,9 @@ causes! {
     GapOpen: "gap_open", Page, Some("gap");
     /// The connector has waited ten minutes for its first usable outbox. A name may be misspelt.
     TableMissing: "table_missing", Page, Some("table-unusable");
+    /// A table that is neither listed nor ignored receives inserts, and inherits from an outbox or has
+    /// nearly a listed name. Delivery continues.
+    TableUnlisted: "table_unlisted", Page, Some("table-unusable");
     /// The slot was created after the position of a holding slot or a recovery slot, which may
     /// have the only copy of some events. Delivery continues.
     HoldingSlotLeft: "holding_slot_left", Page, None;
@@ -186,6 +189,9 @@ causes! {
     /// One of several outbox tables is unusable. Delivery continues until the stream contains a row
     /// of it. Or, without the event router, the publication omits wanted updates or deletes.
     TableAtRisk: "table_at_risk", Warn, Some("table-unusable");
+    /// A table that is neither listed nor ignored has older rows, and inherits from an outbox or has
+    /// nearly its name.
+    RowsUnlisted: "rows_unlisted", Warn, Some("table-unusable");
     /// The connector has no usable outbox yet, and waits for the application to create one.
     TableAwaited: "table_awaited", Warn, Some("table-unusable");
     /// The active instance sends other events than this standby would, or sends them elsewhere, as

@@ -108,6 +108,7 @@ impl ConnectorStatus {
             Cause::DefaultMark => "default mark",
             Cause::TableAwaited => "waiting for its table",
             Cause::TableMissing => "table missing",
+            Cause::TableUnlisted | Cause::RowsUnlisted => "unlisted table",
             Cause::HoldingSlotLeft => "events may be missing",
             Cause::PrimaryMoved | Cause::ServerReadOnly => "not on the primary",
             Cause::ReplicasConflict | Cause::ReplicasDiffer => "replicas differ",

@@ -28,6 +28,7 @@ pub mod relay;
 pub mod source;
 mod states;
 mod stored_order;
+mod unlisted;
 mod visibility;
 pub mod writer;
 

@@ -95,6 +95,8 @@ fn provoke(cause: Cause) -> (Monitor, ConnectorStatus) {
         | Cause::StateExpired
         | Cause::ExactlyOnceFallback
         | Cause::HoldingSlotLeft
+        | Cause::TableUnlisted
+        | Cause::RowsUnlisted
         | Cause::TableMissing => {
             status.set_standing_problems(cause, vec![problem.detail]);
         }

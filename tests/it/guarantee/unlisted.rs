@@ -1,0 +1,102 @@
+//! Scenarios in which events are written to a table that the file has left out by mistake.
+
+use super::deployment::{Deployment, OUTBOX, Rows, find_between};
+use super::source::PositionStore::{Table, Topic};
+use super::source::{Binlog, ChangeTables, Publication, Source, Wal};
+use crate::support::database::TestDatabase;
+use crate::support::outboxd::Setup;
+use crate::support::services::Services;
+use crate::support::{eventually, topic};
+
+cells! {
+    super::one_of_two_names_is_misspelt {
+        wal: runs Wal::new(Publication::ForAllTables),
+        binlog: runs Binlog::shared(Topic),
+        change_tables: runs ChangeTables::new(Table),
+    }
+}
+
+async fn one_of_two_names_is_misspelt(source: Box<dyn Source>) {
+    let mut deployment = Deployment::new(source).await;
+    deployment.create_outbox("invoices").await;
+    deployment.list(&[OUTBOX, "invoces"]);
+    deployment.begin_delivery().await;
+
+    let unsent = deployment.write("invoices", 1, Rows::Kept).await;
+    let process = deployment.relay.process();
+    process
+        .wait_for_problem("table_unlisted", "invoices is not in")
+        .await;
+
+    let setup = &deployment.relay.setup;
+    setup
+        .run_command("audit", &["--all"])
+        .assert_exit(1, &["Not audited", "invoices is not in"]);
+    assert_eq!(deployment.read_missing(), unsent);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn child_table_pages_for_the_wal_until_it_is_ignored() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let setup = Setup::new(&database);
+    child_table_pages_until_it_is_ignored(&database, setup).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn child_table_pages_for_polling_until_it_is_ignored() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let columns = "ALTER TABLE outbox ADD seq bigserial, ADD processed_at timestamptz";
+    database.execute(columns).await;
+
+    let mut setup = Setup::new(&database);
+    setup.use_polling();
+    child_table_pages_until_it_is_ignored(&database, setup).await;
+}
+
+async fn child_table_pages_until_it_is_ignored(database: &TestDatabase, mut setup: Setup) {
+    const CHILD: &str = "Table public.archive is not in table.include.list, but inherits from";
+    let insert_into_child = async || {
+        // The server publishes a session's counts at once only when it ends.
+        let session = database.open_session().await;
+        let sql = "INSERT INTO archive (id, aggregate_type, aggregate_id, type, payload)
+                   VALUES (gen_random_uuid(), 'claim', 'CHILD', 't', '{}')";
+        session.batch_execute(sql).await.unwrap();
+    };
+    database
+        .execute("CREATE TABLE archive () INHERITS (outbox)")
+        .await;
+    insert_into_child().await;
+    eventually("the server has counted the insert", async || {
+        let sql = "SELECT pg_stat_get_tuples_inserted('archive'::regclass)::text";
+        (database.query_text(sql).await? == "1").then_some(())
+    })
+    .await;
+    setup.run_command("check", &[]).assert_exit(0, &[CHILD]);
+
+    let mut outboxd = setup.start().await;
+    outboxd.wait_for_problem("rows_unlisted", CHILD).await;
+    insert_into_child().await;
+    outboxd
+        .wait_for_problem("table_unlisted", "receives inserts")
+        .await;
+
+    let name = format!("{}.claim.events", database.name);
+    topic::create(&database.services.kafka, &name, 1).await;
+    database.insert_event("CLM-1", "{}").await;
+    let records = topic::read_until(&database.services.kafka, &name, |records| {
+        !records.is_empty()
+    });
+    assert_eq!(records[0].key_text(), "CLM-1");
+    assert_eq!(outboxd.stop().await, 0);
+
+    let status = setup.run_command("status", &["--json"]);
+    assert!(status.stdout.contains("rows_unlisted"), "{status}");
+    let audit = setup.run_command("audit", &["--all", "--json"]);
+    audit.assert_exit(1, &[r#""unlisted_tables":["public.archive"]"#]);
+
+    let pattern = find_between(&audit.stderr, r#""outboxd.tables.ignored": ""#, "\"");
+    setup.set("outboxd.tables.ignored", pattern.expect(&audit.stderr));
+    setup.run_command("audit", &["--all"]).assert_exit(0, &[]);
+    let check = setup.run_command("check", &[]);
+    assert!(!check.stdout.contains("archive"), "{check}");
+}
