@@ -320,7 +320,7 @@ fn ineffective_key_causes_at_most_one_warning() {
         ),
         (
             "security.protocol",
-            "ssl",
+            "plaintext",
             Some("use producer.override.security.protocol"),
         ),
         ("task.max", "1", Some("did you mean tasks.max?")),
