@@ -67,6 +67,7 @@ pub use options::known::{KnownOption, PropertyStatus, Section, Status};
 pub use options::rows::OPTIONS;
 pub use origin::{Layer, Origin};
 pub(crate) use raw::overrides::is_secret_override;
+pub(crate) use raw::tls_signs::DatabaseTlsOptions;
 pub use report::{ConfigErrors, ConfigFinding};
 pub(crate) use resolve::cleanup::parse_duration;
 pub(crate) use resolve::mysql::MySqlUrl;

@@ -17,6 +17,7 @@ use super::options::{
     self, Effect, MESSAGE_DECODER, OptionRow, PropertyStatus, Section, Status, exactly_once,
 };
 use super::raw::effect::effect_of;
+use super::raw::tls_signs::find_aliased_option;
 use super::raw::{RawConfig, load_raw};
 use super::reader::ConfigReader;
 use super::report::{ConfigFinding, ConfigReport};
@@ -224,6 +225,9 @@ fn explain_entry(
             PropertyStatus::Refused,
             format!("{}; {}", problem.what, problem.remedy),
         ),
+        (None, _) if find_aliased_option(raw, key).is_some() => {
+            (PropertyStatus::Honoured, String::new())
+        }
         (None, None) if transforms.is_known_key(key) => (PropertyStatus::Honoured, String::new()),
         (None, None) if check::is_comment(key) => {
             (PropertyStatus::NoEffect, "this key is a comment".to_owned())

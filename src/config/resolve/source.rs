@@ -7,12 +7,15 @@ use secrecy::SecretString;
 
 use super::lists::name_filter;
 use super::{ConfigReader, stream_parameters, tokens};
+use crate::config::raw::credentials::redirecting_key;
+use crate::config::raw::tls_signs::{self, DatabaseTlsOptions};
 use crate::config::reload::ReloadableConfig;
 use crate::model::{NameFilter, PatternList, PublicationName, Renewal, SlotName};
 use crate::source::postgres::{
     Authorities, ClientCertificate, Password, PublicationAutocreate, ServerList, ServerListError,
     SnapshotMode, SourceOptions, SslMode, TableFilter, TableSelection, TlsOptions,
 };
+use crate::tls::{TlsRequest, TlsSign};
 use crate::token::{AwsService, Provider, Tokens};
 
 /// The PostgreSQL connection settings and credentials.
@@ -199,28 +202,79 @@ fn tokens(
     tokens::provider(reader, &login)
 }
 
+/// Collects what all keys say about TLS to the database, whose own options are `own`.
+pub(super) fn tls_request(
+    reader: &mut ConfigReader<'_>,
+    own: &DatabaseTlsOptions,
+) -> Option<TlsRequest> {
+    let modes = own.modes.iter().map(|(name, mode)| (*name, Ok(*mode)));
+    reader.choice(own.mode, &Vec::from_iter(modes))?;
+
+    let raw = reader.raw();
+    let mut request = TlsRequest::default();
+    let mut aliases = TlsRequest::default();
+    for (key, _) in raw.iter() {
+        let Some(found) = tls_signs::find(raw, key) else {
+            continue;
+        };
+        let names_file = matches!(
+            found.sign,
+            TlsSign::Authority(_) | TlsSign::Certificate(_) | TlsSign::Key(_)
+        );
+
+        let outcome = match found.alias_of {
+            // Only under its own option is a path compared with those that the worker exposes.
+            Some(option) if names_file && raw.is_submitted(key) => {
+                let message = "a registered connector cannot name a file in this option";
+                reader.problem(key, message, format!("use {option}"));
+                return None;
+            }
+            Some(_) if names_file => aliases.add(found.name, found.value),
+            _ => request.add(found.name, found.value),
+        };
+        if let Err(error) = outcome {
+            let fix = format!("remove this option, and use {}", own.mode);
+            reader.problem(key, error.to_string(), fix);
+            return None;
+        }
+    }
+    Some(request.or(aliases))
+}
+
+/// Reads libpq's variables for TLS.
+fn tls_variables(reader: &mut ConfigReader<'_>) -> Option<TlsRequest> {
+    let read = |name: &str| reader.variable(name).map(str::to_owned);
+    let mut variables = match TlsRequest::from_postgres_variables(read) {
+        Ok(variables) => variables,
+        Err(error) => {
+            let fix = "correct or unset that environment variable";
+            reader.problem(DatabaseTlsOptions::POSTGRES.mode, error.to_string(), fix);
+            return None;
+        }
+    };
+
+    // The worker's identity is not for a server that a registration chooses.
+    if redirecting_key(reader.raw(), "database.sslkey").is_some() {
+        variables.certificate = None;
+        variables.key = None;
+    }
+    Some(variables)
+}
+
 /// Resolves TLS with libpq semantics (PostgreSQL documentation, libpq, "Parameter Key Words").
 fn tls(reader: &mut ConfigReader<'_>) -> Option<TlsOptions> {
     const MODE: &str = "database.sslmode";
     const ROOT_CERT: &str = "database.sslrootcert";
-    let mode = reader.choice(
-        MODE,
-        &[
-            ("disable", Ok(SslMode::Disable)),
-            ("allow", Ok(SslMode::Allow)),
-            ("prefer", Ok(SslMode::Prefer)),
-            ("require", Ok(SslMode::Require)),
-            ("verify-ca", Ok(SslMode::VerifyCa)),
-            ("verify-full", Ok(SslMode::VerifyFull)),
-        ],
-    );
-    let client = client_certificate(reader);
+    let request = tls_request(reader, &DatabaseTlsOptions::POSTGRES);
+    let variables = tls_variables(reader);
     socket_factory(reader)?;
-    let authorities = reader.text(ROOT_CERT);
-    let (mode, client) = (mode?, client?);
+    let request = request?.or(variables?);
+    let client = client_certificate(reader, &request)?;
+
+    let authorities = reader.text(ROOT_CERT).or(request.authority.as_deref());
+    let mode = SslMode::from_mode(request.mode().unwrap_or_default());
     let mode = match (authorities, mode) {
         // Anyone can get a certificate from a public CA, so the host name must be verified.
-        (Some("system"), _) if reader.configured_value(MODE).is_none() => SslMode::VerifyFull,
         (Some("system"), weaker_mode) if weaker_mode != SslMode::VerifyFull => {
             reader.problem(
                 MODE,
@@ -241,6 +295,7 @@ fn tls(reader: &mut ConfigReader<'_>) -> Option<TlsOptions> {
     };
     Some(TlsOptions {
         mode,
+        is_mode_explicit: request.has_explicit_mode(),
         authorities: match authorities {
             None | Some("system") => Authorities::System,
             Some(file) => Authorities::File(file.into()),
@@ -266,10 +321,15 @@ fn socket_factory(reader: &mut ConfigReader<'_>) -> Option<()> {
 }
 
 /// Resolves the client certificate. Returns `Some(None)` if none is configured.
-fn client_certificate(reader: &mut ConfigReader<'_>) -> Option<Option<ClientCertificate>> {
+fn client_certificate(
+    reader: &mut ConfigReader<'_>,
+    request: &TlsRequest,
+) -> Option<Option<ClientCertificate>> {
     const CERTIFICATE: &str = "database.sslcert";
     const KEY: &str = "database.sslkey";
-    match (reader.text(CERTIFICATE), reader.text(KEY)) {
+    let certificate = reader.text(CERTIFICATE).or(request.certificate.as_deref());
+    let key = reader.text(KEY).or(request.key.as_deref());
+    match (certificate, key) {
         (Some(certificate), Some(key)) => Some(Some(ClientCertificate {
             certificate: PathBuf::from(certificate),
             key: PathBuf::from(key),
