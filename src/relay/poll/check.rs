@@ -92,7 +92,7 @@ async fn check_session(
             )),
         }
 
-        findings.extend(retention::preview(session, config.common, table).await);
+        findings.extend(retention::preview(session, table).await);
         findings.extend(session.check_table(table).await?);
         if !config.common.router.has_fixed_topic() {
             match session.sample_routes(table).await {
