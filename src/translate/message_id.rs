@@ -8,7 +8,7 @@ use openssl::sha::Sha256;
 
 use super::{ChangePart, Event, EventMessage, EventRow, EventTranslator, Operation, Position};
 use crate::model::finding::Finding;
-use crate::model::{Header, Outbox, RateLimit, Relation, TopicName, TypeOid, Value, advice};
+use crate::model::{Header, Outbox, RateLimit, Relation, TopicName, TypeOid, Value};
 use crate::router::{ID_HEADER, MessageId};
 
 /// At least this many IDs are remembered, and at most twice as many, which takes about 2 MB.
@@ -46,6 +46,10 @@ impl MessageIds {
             return Some(&self.digest);
         }
         let id = headers.iter().find(|it| it.name == ID_HEADER)?.value?;
+        if self.source == MessageId::Default && !is_random(id) {
+            return Some(&self.digest);
+        }
+
         if self.recent.is_conflict((topic, id), &self.digest)
             && let Some(count) = self.log_limit.check(Instant::now())
         {
@@ -114,6 +118,20 @@ impl MessageIds {
     }
 }
 
+/// Returns whether an ID looks like a UUID, a ULID or the like, which no other table or service uses.
+fn is_random(header: &[u8]) -> bool {
+    /// The length of the shortest common form, an XID.
+    const MIN_CHARS: usize = 20;
+
+    let Some(id) = Header::decode_text(header) else {
+        return false;
+    };
+    let is_token = id.len() >= MIN_CHARS
+        && id.bytes().all(|byte| byte.is_ascii_alphanumeric())
+        && id.bytes().any(|byte| byte.is_ascii_alphabetic());
+    is_token || uuid::Uuid::try_parse(&id).is_ok()
+}
+
 /// Hashes of the most recent message IDs and of their events' digests.
 #[derive(Default)]
 struct RecentIds {
@@ -144,27 +162,21 @@ impl EventTranslator {
         }
     }
 
-    /// Returns a warning if the table's event IDs are numbers, which other outboxes use as well.
+    /// Says that digests take the place of the table's event IDs, unless these are certainly UUIDs.
     pub(crate) fn check_message_ids(&self, relation: &Relation) -> Option<Finding> {
         let ids = self.addressing.message_ids.as_ref();
         ids.filter(|ids| ids.source == MessageId::Default)?;
         let plan = self.router_plan(relation)?;
         let column = relation.columns.get(plan.id_column())?;
-        let numbers = [
-            TypeOid::INT2,
-            TypeOid::INT4,
-            TypeOid::INT8,
-            TypeOid::NUMERIC,
-        ];
-        numbers.contains(&column.type_oid).then(|| {
-            Finding::warning(
-                format!(
-                    "The message ids of table {} are the numbers in column '{}'. If another table or service \
-                     sends the same numbers to a queue or topic with duplicate detection, Service Bus drops events.",
-                    relation.table, column.name
-                ),
-                advice(MessageId::ADVICE),
-            )
+        (column.type_oid != TypeOid::UUID).then(|| {
+            Finding::ok(format!(
+                "An event of table {} gets a digest as its message id, unless column '{}' has a UUID or a \
+                 similar random id. Its own id is then in the application property id. If no two events in a queue \
+                 or topic have the same id, {}=event keeps it as the message id.",
+                relation.table,
+                column.name,
+                MessageId::OPTION
+            ))
         })
     }
 
@@ -241,6 +253,33 @@ mod tests {
             let ids = records.map(to_id);
             assert_eq!(ids, records.map(to_id));
             assert_eq!(std::collections::BTreeSet::from(ids).len(), records.len());
+        }
+    }
+
+    #[test]
+    fn by_default_only_a_random_event_id_is_the_message_id() {
+        let topic = TopicName::new("orders").unwrap();
+        for (id, is_kept) in [
+            ("7", false),
+            ("\"7\"", false),
+            (r#"{"schema":{"type":"int64"},"payload":7}"#, false),
+            ("order-000000000000000007", false),
+            ("18446744073709551001", false),
+            ("aa84a4ca-f9ae-43ad-aa4a-9c0c474909eb", true),
+            ("\"AA84A4CA-F9AE-43AD-AA4A-9C0C474909EB\"", true),
+            ("01ARZ3NDEKTSV4RRFFQ69G5FAV", true),
+        ] {
+            let headers = [Header {
+                name: ID_HEADER,
+                value: Some(id.as_bytes()),
+            }];
+            let keeps = |source| {
+                let mut ids = MessageIds::new(source, "shop");
+                ids.current(&topic, &headers).is_none()
+            };
+
+            assert_eq!(keeps(MessageId::Default), is_kept, "{id}");
+            assert!(keeps(MessageId::Event) && !keeps(MessageId::Digest), "{id}");
         }
     }
 

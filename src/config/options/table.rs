@@ -926,7 +926,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     outboxd_option("outboxd.servicebus.connection.string", "", ALL, Honoured, "Connection string of the Azure Service Bus namespace, including its key, as shown in the Azure portal."),
     outboxd_option("outboxd.servicebus.namespace", "", ALL, Honoured, "Name of the Service Bus namespace, for authentication with tokens instead of a key."),
     outboxd_option("outboxd.servicebus.entity", "", ALL, Honoured, "Queue or topic that receives all events. Defaults to each event's routed topic name."),
-    outboxd_option("outboxd.servicebus.message.id", "event", ALL, Honoured, "Source of message ids: event (the event id) or digest (a UUID derived from topic.prefix, the table, and the event's id, key and payload). If it is not set, outboxd warns about event ids that may not be unique."),
+    outboxd_option("outboxd.servicebus.message.id", "", ALL, Honoured, "Source of message ids: event (the event id) or digest (a UUID derived from topic.prefix, the table, and the event's id, key and payload). If it is not set, a UUID or a similar random id is kept, and any other, such as a row number, gets the digest."),
     outboxd_option("outboxd.servicebus.login", "azure", ALL, Honoured, "Source of access tokens for the namespace: azure, command or file."),
     outboxd_option("outboxd.servicebus.login.scope", "", ALL, Honoured, "Scope of Azure tokens for the namespace. Defaults to the Service Bus scope."),
     outboxd_option("outboxd.servicebus.login.command", "", ALL, Honoured, "Command line that prints a token for the namespace."),

@@ -73,21 +73,6 @@ fn both_generations_of_option_names_are_equivalent() {
 }
 
 #[test]
-fn document_ids_are_not_assumed_to_be_unique_message_ids() {
-    let sink = "outboxd.sink.type=servicebus\noutboxd.servicebus.namespace=shop";
-    let text = V2_CONFIG.replace("outboxd.sink.type=stdout", sink);
-    for (setting, is_reported) in [("", true), ("event", false), ("digest", false)] {
-        let (_, warnings) = load_cosmos(&format!("{text}outboxd.servicebus.message.id={setting}"));
-        let warnings = format!("{warnings:?}");
-        assert_eq!(
-            warnings.contains("partition key"),
-            is_reported,
-            "{warnings}"
-        );
-    }
-}
-
-#[test]
 fn identity_can_replace_the_account_key() {
     let config_without_key = V2_CONFIG.replace("azure.cosmos.account.key=aHVzaA==", "");
     for login in [
