@@ -293,3 +293,37 @@ async fn nothing_starts_while_the_group_cannot_be_described() {
     database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_password_is_not_sent_to_a_new_address() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let setup = WorkerSetup::new(&database);
+    let worker = setup.start().await;
+    let api = &worker.api;
+    let config = example_connector(&database);
+    assert_eq!(api.register("test", &config).await.0, 201);
+
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let port = listener.local_addr().unwrap().port().to_string();
+    let path = "/connectors/test/config";
+    let mut masked = api.get(path).await;
+    masked["database.port"] = port.clone().into();
+    for (method, path, body) in [
+        ("PATCH", path, &json!({"database.port": port})),
+        ("PUT", path, &masked),
+        (
+            "PUT",
+            "/connector-plugins/Postgres/config/validate",
+            &masked,
+        ),
+    ] {
+        let (_, response) = api.request(method, path, body).await;
+        let reason = "cannot be kept, because database.port changes";
+        assert!(response.to_string().contains(reason), "{response}");
+    }
+    assert!(listener.accept().is_err(), "a connection was made");
+
+    let with_password = json!({"database.hostname": "127.0.0.1", "database.password": "postgres"});
+    api.expect("PATCH", path, &with_password).await;
+}
