@@ -26,7 +26,7 @@ use super::source::Connector;
 use super::transforms::{NO_ROUTER, Transforms};
 use crate::model::SourceKind;
 use differences::{check_tables, list_differences};
-use masking::masked_value;
+use masking::{is_understood, masked_value};
 pub use reference::reference;
 #[cfg(test)]
 pub(crate) use reference::{own_options, summary::debezium_options};
@@ -161,7 +161,12 @@ pub(super) fn explain_raw(
             &ignored_entry.entry,
             ExplainedProperty {
                 key: display_key.to_owned(),
-                value: masked_value(&raw, &ignored_entry.key, &ignored_entry.entry),
+                value: masked_value(
+                    &raw,
+                    &ignored_entry.key,
+                    &ignored_entry.entry,
+                    is_understood(ignored_entry.status, row),
+                ),
                 origin: ignored_entry.entry.origin().to_string(),
                 status: ignored_entry.status,
                 why: ignored_entry.reason.clone(),
@@ -253,7 +258,7 @@ fn explain_entry(
     };
     ExplainedProperty {
         key: display_key,
-        value: masked_value(raw, key, entry),
+        value: masked_value(raw, key, entry, is_understood(status, row)),
         origin: entry.origin().to_string(),
         status,
         why: reason,
