@@ -125,13 +125,14 @@ fn classify(key: &str) -> Option<(&'static [&'static str], &str)> {
 
 /// Returns whether the password in a JAAS configuration or a URL comes from a config provider.
 fn has_placeholder_password(text: &str) -> bool {
-    let Some((before, rest)) = text.rsplit_once("${") else {
-        return false;
-    };
-    let after = rest.split_once('}').map_or("", |(_, after)| after);
-    let is_in_jaas = before.ends_with("password=\"") && after.starts_with('"');
-    let is_in_url = before.ends_with(':') && after.starts_with('@');
-    is_in_jaas || is_in_url || has_placeholder_password(before.trim_end_matches('$'))
+    text.match_indices("${").any(|(start, _)| {
+        let (before, rest) = text.split_at(start);
+        let after = rest.split_once('}').map_or("", |(_, after)| after);
+
+        let is_in_jaas = before.ends_with("password=\"") && after.starts_with('"');
+        let is_in_url = before.ends_with(':') && after.starts_with('@');
+        is_in_jaas || is_in_url
+    })
 }
 
 /// Returns the servers that a configuration lists for a peer, each with its port if the ports are a list.

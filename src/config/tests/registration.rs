@@ -510,7 +510,7 @@ fn stored_secret_follows_no_change_of_its_address() {
         let (secret, _) = pairs(stored).next().unwrap();
         let (address, _) = pairs(change).next().unwrap();
         let before: SubmittedConfig = pairs(CONNECTOR).chain(pairs(stored)).collect();
-        let after = before.clone().into_iter().chain(pairs(change)).collect();
+        let after: SubmittedConfig = before.clone().into_iter().chain(pairs(change)).collect();
 
         let found = find_new_address(&before, &after, &secret);
 
