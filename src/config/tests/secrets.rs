@@ -1,5 +1,6 @@
 //! Checks that secrets never appear in findings or debug output.
 
+use super::sources::explain_fixture;
 use super::*;
 
 /// Sets every key, known or unknown, to a secret: literally for secret keys, and through a config
