@@ -26,7 +26,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use postgres_protocol::escape::escape_identifier;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{AsyncMessage, Client, NoTls, Statement};
@@ -34,6 +34,8 @@ use tokio_postgres::{AsyncMessage, Client, NoTls, Statement};
 use super::connect::authenticated_stream::AuthenticatedStream;
 use super::connect::connection::ServerMessage;
 use super::connect::login::{self, SessionKind};
+use super::connect::watchdog::Watchdog;
+use super::connect::watched_socket::CLOSE_TIMEOUT;
 use super::pooler::Backend;
 use super::settings::{FAST_KEEPALIVE, NO_TIMEOUTS, POLLING, SQL_SESSION, TEXT_FORMAT};
 use super::stream::is_missing_publication;
@@ -49,7 +51,7 @@ pub(super) use requests::{TextRows, only_row};
 
 /// An ordinary SQL session for inspecting and preparing the server. Closed on drop.
 pub struct Database {
-    client: Client,
+    pub(super) client: Arc<Client>,
     server: Server,
     notified: Arc<Notify>,
     /// Whether the server has warned that it decodes a slot without its publication.
@@ -60,8 +62,12 @@ pub struct Database {
     prepared: Mutex<HashMap<String, Statement>>,
     /// A statement that precedes each request in text format. See [`Self::set_guard`].
     guard: Mutex<String>,
-    /// The time after which the client gives up a request and closes the connection.
+    /// The time after which a polling session gives up a request and closes the connection. It takes the
+    /// watchdog's place, because it also works behind a pooler.
     response_timeout: Mutex<Option<Duration>>,
+    pub(super) watchdog: Watchdog,
+    /// The signal that limits the time which the connection task has left, once this is dropped.
+    _on_drop: oneshot::Sender<()>,
     /// The columns whose time zones are read with a table's facts.
     pub(super) sent_times: SentTimes,
     /// The connection task. Exits when the client is dropped or the server closes the session.
@@ -99,8 +105,6 @@ pub(super) fn format_sql_target(table: &TableName, is_partitioned: bool) -> Stri
     }
 }
 
-/// The time for each response while a session is set up. A pooler can queue those requests.
-pub(super) const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time that the server has to report that its statement timeout has expired.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(10);
 
@@ -114,6 +118,14 @@ pub fn quoted(table: &TableName) -> String {
         escape_identifier(&table.schema),
         escape_identifier(&table.name)
     )
+}
+
+/// Returns when a dropped session has had its time to close. Its connection task would otherwise wait
+/// for ever for the response to a cancelled request.
+async fn abandon_after(dropped: oneshot::Receiver<()>, watchdog: Watchdog) {
+    let _ = dropped.await;
+    tokio::time::sleep(CLOSE_TIMEOUT).await;
+    watchdog.abandon();
 }
 
 impl Database {
@@ -169,18 +181,17 @@ impl Database {
         backend: Backend,
     ) -> Result<Self, SourceError> {
         let (mut database, backend_pid) = Self::log_in(options, server).boxed().await?;
-        database.set_response_timeout(Some(SETUP_TIMEOUT));
         if database
             .detect_pooler(options, backend_pid, backend)
             .await?
         {
             database.shared = Some(SharedBackend::default());
+            database.watchdog.release();
         }
         let name = [("application_name", APPLICATION_NAME)];
         database
             .set(&[SQL_SESSION, NO_TIMEOUTS, &name].concat())
             .await?;
-        database.set_response_timeout(None);
         Ok(database)
     }
 
@@ -190,6 +201,7 @@ impl Database {
         server: &Server,
     ) -> Result<(Self, Option<i32>), SourceError> {
         let connection = login::open(options, server, SessionKind::Sql).await?;
+        let (connection, watchdog) = connection.watched(options, server);
         let backend_pid = connection.backend_pid();
         let version = connection.major_version();
         let (client, mut connection) = tokio_postgres::Config::new()
@@ -203,9 +215,16 @@ impl Database {
         let notify = Arc::clone(&notified);
         let has_skipped_publication = Arc::new(AtomicBool::new(false));
         let has_skipped = Arc::clone(&has_skipped_publication);
+        let (on_drop, dropped) = oneshot::channel();
+        let mut overdue = Box::pin(abandon_after(dropped, watchdog.clone()));
         let session = async move {
             let result = loop {
-                match poll_fn(|cx| connection.poll_message(cx)).await {
+                let message = tokio::select! {
+                    biased;
+                    () = &mut overdue => break Ok(()),
+                    message = poll_fn(|cx| connection.poll_message(cx)) => message,
+                };
+                match message {
                     Some(Ok(AsyncMessage::Notification(_))) => notify.notify_one(),
                     Some(Ok(AsyncMessage::Notice(notice)))
                         if is_missing_publication(&ServerMessage::from(&notice)) =>
@@ -223,7 +242,7 @@ impl Database {
             result
         };
         let database = Self {
-            client,
+            client: Arc::new(client),
             server: server.clone(),
             notified,
             has_skipped_publication,
@@ -231,13 +250,13 @@ impl Database {
             prepared: Mutex::default(),
             guard: Mutex::default(),
             response_timeout: Mutex::default(),
+            watchdog,
+            _on_drop: on_drop,
             sent_times: options.tables.sent_times.clone(),
             session: tokio::spawn(session),
         };
 
-        database.set_response_timeout(Some(SETUP_TIMEOUT));
         require_supported_version(&database, version).await?;
-        database.set_response_timeout(None);
         Ok((database, backend_pid))
     }
 
@@ -250,7 +269,9 @@ impl Database {
         &self,
         statement_timeout: Duration,
     ) -> Result<(), SourceError> {
-        self.set_response_timeout(Some(statement_timeout + RESPONSE_MARGIN));
+        *self.response_timeout.lock() = Some(statement_timeout + RESPONSE_MARGIN);
+        self.watchdog.release();
+
         self.set(&[TEXT_FORMAT, POLLING].concat()).await?;
         self.limit_statements(statement_timeout).await?;
         if self.has_shared_backend() {
@@ -261,12 +282,6 @@ impl Database {
         let listen = format!("LISTEN {NOTIFICATIONS}");
         let result = self.execute("setting up the session", &listen).await;
         result.or_log("for new rows between polls").map(drop)
-    }
-
-    /// Limits the wait for each response. A proxy that has stopped forwarding still answers TCP
-    /// keepalives, and the server's own timeouts are then never reported.
-    pub(super) fn set_response_timeout(&self, timeout: Option<Duration>) {
-        *self.response_timeout.lock() = timeout;
     }
 
     /// Has a statement run before each later request in text format, in the same transaction. It
