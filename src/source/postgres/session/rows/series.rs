@@ -86,6 +86,7 @@ impl RowReader {
         // The transaction's own setting is about to end.
         self.session.set(&[("tcp_user_timeout", "0")]).await?;
         self.session.commit(OPERATION).await?;
+        self.on_transaction_end();
         *self.series.lock() = Series::Held;
         Ok(())
     }
@@ -135,7 +136,8 @@ impl RowReader {
     /// call may be in progress.
     pub(crate) async fn roll_back(&self) -> Result<(), SourceError> {
         *self.series.lock() = Series::RolledBack;
-        *self.unread_rows.lock().await = None;
+        *self.state.unread_rows.lock().await = None;
+        self.on_transaction_end();
         self.session.execute(OPERATION, "ROLLBACK").await
     }
 
