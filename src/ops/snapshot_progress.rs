@@ -1,11 +1,16 @@
 //! How many of the rows of a snapshot, or of a new outbox, are still pending.
 
 use std::fmt;
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
 use super::ConnectorStatus;
-use crate::model::quantity;
+use crate::clock;
+use crate::model::{Cause, Problem, quantity};
+
+/// The time without an acknowledged row after which a snapshot no longer counts as delivering.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Scripts depend on the JSON form: keys are never renamed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +46,20 @@ impl ConnectorStatus {
         let gauge = &self.metrics().snapshot_pending_rows;
         gauge.set(pending.map_or(f64::NAN, |rows| rows as f64));
         *self.counters().snapshot_progress.lock() = progress;
+        *self.counters().snapshot_progressed_at.lock() = progress.map(|_| clock::now());
+    }
+
+    /// Returns the problem of a snapshot that has made no progress for too long.
+    pub(super) fn snapshot_stall(&self, now: Instant) -> Option<Problem> {
+        let progressed_at = (*self.counters().snapshot_progressed_at.lock())?;
+        let age = now.saturating_duration_since(progressed_at);
+        if age <= STALL_TIMEOUT {
+            return None;
+        }
+
+        let detail = "the snapshot has sent no row for over a minute; the database may be sorting the rows or \
+                      waiting for a lock, which its list of sessions shows";
+        Some(Problem::new(Cause::StartBlocked, detail).backdate(age))
     }
 
     pub(super) fn snapshot_progress(&self) -> Option<SnapshotProgress> {
