@@ -19,8 +19,8 @@ mod tests;
 
 use std::collections::HashMap;
 use std::future::poll_fn;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -37,6 +37,7 @@ use super::connect::login::{self, SessionKind};
 use super::connect::watchdog::Watchdog;
 use super::connect::watched_socket::CLOSE_TIMEOUT;
 use super::pooler::Backend;
+use super::session::observation::LastRecovery;
 use super::settings::{FAST_KEEPALIVE, NO_TIMEOUTS, POLLING, SQL_SESSION, TEXT_FORMAT};
 use super::stream::is_missing_publication;
 use super::version::require_supported_version;
@@ -68,6 +69,7 @@ pub struct Database {
     pub(super) watchdog: Watchdog,
     /// The signal that limits the time which the connection task has left, once this is dropped.
     _on_drop: oneshot::Sender<()>,
+    pub(super) last_recovery: OnceLock<LastRecovery>,
     /// The columns whose time zones are read with a table's facts.
     pub(super) sent_times: SentTimes,
     /// The connection task. Exits when the client is dropped or the server closes the session.
@@ -252,6 +254,7 @@ impl Database {
             response_timeout: Mutex::default(),
             watchdog,
             _on_drop: on_drop,
+            last_recovery: OnceLock::new(),
             sent_times: options.tables.sent_times.clone(),
             session: tokio::spawn(session),
         };

@@ -96,6 +96,7 @@ impl Database {
             client: Arc::new(client),
             server,
             watchdog,
+            last_recovery: Default::default(),
             _on_drop: tokio::sync::oneshot::channel().0,
             notified: Arc::default(),
             has_skipped_publication: Arc::default(),
