@@ -4,6 +4,7 @@ mod adopt;
 mod check;
 mod functions;
 mod skip;
+mod start_queries;
 mod status;
 mod teardown;
 mod upgrade;

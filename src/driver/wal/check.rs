@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use super::functions::check_functions;
+use super::start_queries::check_start_queries;
 use crate::config::PostgresSettings;
 use crate::driver::Output;
 use crate::model::finding::Finding;
@@ -82,8 +83,9 @@ pub(super) async fn check_database(
     if can_replicate && let Err(error) = try_replication_login(source, database.server()).await {
         findings.push(diagnose_replication_login(&error, source));
     }
-    // The errors so far can keep the slot from being read.
+    // The errors so far can make a query fail, and keep the slot from being read.
     if !findings.iter().any(Finding::is_failure) {
+        findings.extend(Box::pin(check_start_queries(&database, &survey)).await);
         let waiting = Box::pin(check_waiting_events(&database, facts, config)).await;
         findings.extend(or_unknown(
             waiting,

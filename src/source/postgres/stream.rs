@@ -399,7 +399,9 @@ fn invalid_response(operation: &'static str) -> SourceError {
     }
 }
 
-async fn identify_system(connection: &mut Connection) -> Result<SystemIdentity, SourceError> {
+pub(super) async fn identify_system(
+    connection: &mut Connection,
+) -> Result<SystemIdentity, SourceError> {
     const OPERATION: &str = "identifying the server";
     let row = connection.query_row(OPERATION, "IDENTIFY_SYSTEM").await?;
     let column = |index: usize| row.get(index).cloned().flatten().unwrap_or_default();
