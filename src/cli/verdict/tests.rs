@@ -275,13 +275,42 @@ async fn lasting_problem_is_repeated_at_the_rate_of_its_severity() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn start_that_does_not_end_pages_unless_a_snapshot_is_running() {
-    for (is_snapshot, exit) in [(true, Exit::Clean), (false, Exit::Failed)] {
+async fn start_that_does_not_end_pages_unless_a_snapshot_is_progressing() {
+    for (is_snapshot, is_progressing, exit) in [
+        (true, true, Exit::Clean),
+        (true, false, Exit::Failed),
+        (false, false, Exit::Failed),
+    ] {
         let (monitor, status) = provoke(Cause::Starting);
         status.set_snapshot_running(is_snapshot);
-        log_during(&monitor, &status, Duration::from_secs(125)).await;
+        for done in 0..5 {
+            if is_progressing {
+                status.set_snapshot_progress(Some(SnapshotProgress { done, total: None }));
+            }
+            log_during(&monitor, &status, Duration::from_secs(25)).await;
+        }
         assert_eq!(ask(&monitor).exit(), exit);
+
+        let overview = serde_json::to_value(monitor.overview()).unwrap();
+        let connector = overview["connectors"][0].clone();
+        let activity: super::InstanceActivity = serde_json::from_value(connector).unwrap();
+        assert_eq!(activity.is_delivering(), is_progressing);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rows_of_a_new_outbox_page_while_they_make_no_progress() {
+    let (monitor, status) = provoke(Cause::Starting);
+    status.report_streaming(None);
+    status.set_snapshot_progress(Some(SnapshotProgress {
+        done: 0,
+        total: None,
+    }));
+    log_during(&monitor, &status, Duration::from_secs(65)).await;
+    assert_eq!(ask(&monitor).to_json()["cause"], "start_blocked");
+
+    status.set_snapshot_progress(None);
+    assert_eq!(ask(&monitor).exit(), Exit::Clean);
 }
 
 #[test]
