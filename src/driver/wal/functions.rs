@@ -81,6 +81,7 @@ const FUNCTIONS: &[(&str, Option<i16>, Need)] = &[
     ),
     ("pg_logical_slot_get_binary_changes", None, Need::Occasional),
     ("pg_replication_slot_advance", None, Need::Occasional),
+    ("pg_terminate_backend", None, Need::Occasional),
     ("pg_xact_commit_timestamp", None, Need::Occasional),
 ];
 
@@ -139,7 +140,7 @@ fn judge(
         true => (Severity::Error, "so the connector cannot start"),
         false => (
             Severity::Warning,
-            "so a standby, the storage of gaps, the recovery of a lost slot or a command can fail",
+            "so a standby, the storage of gaps, the recovery of a lost slot or connection, or a command can fail",
         ),
     };
     names.dedup();
