@@ -50,6 +50,7 @@ pub(crate) async fn skip(
         },
         Gaps::new(config, servers.clone(), status),
         &JoinSet::new,
+        None,
         Some(skip_state),
     );
     let connector = Box::pin(supervise(connector, ProcessMode::Alone)).await?;

@@ -106,9 +106,14 @@ impl InitialSnapshot<'_> {
         let source = &self.config.source;
         let release = first_start.holding_slot.release(session);
         status.alive_during(release).await?;
+        if first_start.found_slot.exists() {
+            // The marker would assert that the publication predates the slot.
+            tracing::info!("Snapshot: {}.", activity.describe());
+            return Ok(());
+        }
+
         let store = first_start.holding_slot.gaps.store();
         status.alive_during(store.mark_slot(session)).await?;
-
         tracing::info!(
             slot = %source.slot,
             lsn = %lsn,
@@ -145,7 +150,11 @@ impl InitialSnapshot<'_> {
             () = self.stop.requested() => return Err(Failure::Overdue),
         };
 
-        if is_resumed {
+        if first_start.found_slot.exists() {
+            tracing::info!(
+                "Snapshot: sending {count} before the existing slot is read. The rows that were written since it was created will be sent twice."
+            );
+        } else if is_resumed {
             tracing::info!(
                 "Snapshot: sending {count} before the slot is created at {lsn}, which was secured earlier. The rows that were written since will be sent twice. Older rows that were deleted before any attempt sent them are not sent."
             );

@@ -203,6 +203,7 @@ impl WalRelay<'_> {
                 warning_log: &mut self.warning_log,
                 slot_guard: &mut self.slot_guard,
                 first_start: &mut self.first_start,
+                older_rows_judge: self.older_rows_judge,
                 slot_use,
                 has_stood_by: &mut self.has_stood_by,
                 last_backend_pid: self.last_backend_pid,
@@ -277,7 +278,7 @@ impl WalRelay<'_> {
         self.status.alive_during(annotate).await.into()
     }
 
-    /// Sends the existing rows, then creates the slot.
+    /// Sends the existing rows, then creates the slot if it is missing.
     async fn snapshot(
         &mut self,
         prepared: &PreparedStream,

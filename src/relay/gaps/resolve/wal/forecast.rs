@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::audit::{audit_briefly, was_read_by_debezium};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{Cause, GapPeriod, GapState, advice};
+use crate::model::{Cause, ErrorChain, GapPeriod, GapState, advice};
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{Gap, routing_hash};
 use crate::relay::gaps::resolve::outcome::GapOutcome;
@@ -83,8 +83,9 @@ async fn find_abandoned_snapshot(
         return Ok(None);
     };
     let source = &survey.config().source;
+    let situation = survey.situation;
 
-    let (extent, reason) = if survey.situation.slots.configured.exists() {
+    let (extent, reason) = if situation.slots.configured.exists() && !situation.owes_snapshot() {
         (SnapshotExtent::None, Abandonment::SlotCreated)
     } else {
         let awaited_since = database.read_wait_marker(source).await?;
@@ -149,7 +150,10 @@ impl ExpectedGap {
                     "they cannot be audited automatically",
                 ));
             }
-            Err(reason) => return Some(Self::new(gap, GapState::Checking, &reason)),
+            Err(error) => {
+                let reason = ErrorChain(&error).to_string();
+                return Some(Self::new(gap, GapState::Checking, &reason));
+            }
         };
 
         let is_rerouted = gap.is_rerouted(routing_hash(config, &config.source.tables));
