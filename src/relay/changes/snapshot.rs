@@ -2,7 +2,8 @@
 //!
 //! Its rows can differ each time they are read, so nothing is assumed to be sent already. The
 //! position at which it is due stays stored until every row is acknowledged. An interrupted snapshot
-//! therefore starts again. Of the rows that were deleted meanwhile, the log supplies only the newer ones.
+//! therefore starts again. Of the rows that were deleted meanwhile, the log supplies only the newer ones, and
+//! a gap covers the others.
 
 use std::time::Duration;
 
@@ -14,10 +15,12 @@ use super::row_order;
 use super::ties::check_ties;
 use crate::clock;
 use crate::model::finding::{Finding, Severity};
+use crate::model::short_digest;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::Failure;
 use crate::relay::event::scan::{RowScan, ScanActivity, SnapshotSender};
-use crate::relay::gaps::ledger::Gap;
+use crate::relay::gaps::changes::ChangeLedger;
+use crate::relay::gaps::ledger::{Gap, OwedRows};
 use crate::relay::supervisor::RunContext;
 use crate::source::advisory::Advisory;
 use crate::source::changes::{ChangeContext, ChangeSource, SnapshotRows, SourcePosition};
@@ -128,6 +131,58 @@ impl SnapshotTables {
         Ok(Some(total))
     }
 
+    /// Records that there are `count` rows to send, which opens a gap if those of an earlier attempt are gone.
+    async fn note_owed_rows(
+        &self,
+        count: u64,
+        source: &dyn ChangeSource,
+        planner: &mut ChangePlanner<'_>,
+        ledger: &ChangeLedger,
+    ) -> Result<(), Failure> {
+        let first = self.outboxes.first();
+        let conditions = first.map(|(_, selection)| selection.conditions.as_slice());
+        let rows = OwedRows {
+            settings: OwedRows::hash_settings(
+                planner.settings,
+                source.origin().tables,
+                conditions.unwrap_or_default(),
+            ),
+            count,
+            next_xid: None,
+            oldest_id: self.hash_oldest_id(planner).await?,
+        };
+
+        let tables = self
+            .outboxes
+            .iter()
+            .map(|(table, _)| table.name().to_string());
+        ledger.change(|record| record.on_snapshot(rows, tables.collect()));
+        Ok(())
+    }
+
+    /// Returns a hash of the ID of the first table's first row, unless a new row could take that place.
+    async fn hash_oldest_id(
+        &self,
+        planner: &mut ChangePlanner<'_>,
+    ) -> Result<Option<u32>, Failure> {
+        let is_ordered = |(table, selection): &&(Table, RowSelection)| {
+            let has_key = table.relation.columns.iter().any(|column| column.is_key);
+            has_key && !selection.order_by.is_empty()
+        };
+        let ordered = self.outboxes.iter().filter(is_ordered).take(1);
+        let ordered = ordered.map(|(table, selection)| (table, selection));
+
+        let mut rows = RowScan::new(&*self.rows, ordered, planner.settings.delivery);
+        let Some(row) = rows.next(&mut planner.translator).await? else {
+            return Ok(None);
+        };
+        self.rows.close().await?;
+
+        let event = row.event().ok();
+        let id = event.and_then(|event| planner.translator.row_id(&event));
+        Ok(id.map(|id| u32::from_be_bytes(short_digest(&format!("{id:?}")))))
+    }
+
     async fn wait_for_commits(&mut self) -> Result<(), Failure> {
         for (table, _) in &self.outboxes {
             while !self.rows.wait_for_commits(table).await? {}
@@ -143,8 +198,8 @@ impl SnapshotTables {
 /// Returns [`Failure::Overdue`] as soon as a stop is requested.
 pub(super) async fn send(
     source: &dyn ChangeSource,
-    position: &SourcePosition,
-    backfill: Option<&Gap>,
+    (position, backfill): (&SourcePosition, Option<&Gap>),
+    ledger: &ChangeLedger,
     planner: &mut ChangePlanner<'_>,
     delivery: &mut Delivery,
     pause: &mut Duration,
@@ -165,6 +220,13 @@ pub(super) async fn send(
         snapshot.wait_for_commits().await?;
         snapshot.ensure_ordered(planner, pause).await?;
         let total = snapshot.count().await?;
+
+        // A backfill's gap is audited for deleted rows.
+        if let Some(count) = total.filter(|_| backfill.is_none()) {
+            snapshot
+                .note_owed_rows(count, source, planner, ledger)
+                .await?;
+        }
         Ok::<_, Failure>((snapshot, total))
     });
     let (snapshot, total) = tokio::select! {

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::clock;
 use crate::model::{RelationId, SnapshotNarrowing, TableName, Timestamp};
 use crate::relay::gaps::ledger::{
-    Backfill, BackfillState, Dismissal, Gap, GapBoundary, GapKind, GapLedger, KnownTables, MAX_GAPS,
+    Backfill, BackfillState, Dismissal, Gap, GapBoundary, GapKind, GapLedger, KnownTables,
+    MAX_GAPS, OwedRows,
 };
 use crate::source::changes::{EarlierRows, Obstacle, Suspicion, TableFact};
 
@@ -21,6 +22,9 @@ pub(in crate::relay) struct LedgerRecord {
     /// Whether the connector has never had an outbox, and has therefore kept its first position. If a
     /// table's name is misspelt, the log then still has its events when the name is corrected.
     pub(in crate::relay) holds_position: bool,
+    /// The rows of an unfinished snapshot. Releases up to 0.1.6 neither store nor keep this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::relay) owed_rows: Option<OwedRows>,
 }
 
 /// The content of [`SideRecord::Closures`](crate::source::changes::SideRecord::Closures).
@@ -95,6 +99,22 @@ impl LedgerRecord {
         self.open_once(cause.to_owned(), None);
     }
 
+    /// Records the rows of a snapshot's attempt, and opens a gap if an earlier one had rows that are gone.
+    /// New rows make up for deleted ones in the count, but a cleanup job also takes the oldest.
+    pub(in crate::relay) fn on_snapshot(&mut self, rows: OwedRows, tables: Vec<String>) {
+        if let Some(earlier) = self.owed_rows.filter(|owed| owed.settings == rows.settings) {
+            let mut oldest = earlier.oldest_id.zip(rows.oldest_id).into_iter();
+            if rows.count >= earlier.count && oldest.all(|(then, now)| then == now) {
+                return;
+            }
+
+            let mut gap = OwedRows::gap();
+            gap.set_tables(tables);
+            self.open(gap);
+        }
+        self.owed_rows = Some(rows).filter(|rows| rows.count > 0);
+    }
+
     /// Opens a gap, unless an interrupted attempt has done so.
     fn open_once(&mut self, cause: String, since: Option<Timestamp>) -> Gap {
         let is_same = |gap: &&Gap| gap.cause == cause && gap.result.is_none();
@@ -153,6 +173,7 @@ impl LedgerRecord {
     pub(in crate::relay) fn on_first_start(&mut self, listing: &ListedOutboxes<'_>) {
         self.outboxes = KnownTables::default();
         self.holds_position = true;
+        self.owed_rows = None;
         self.on_start(listing);
     }
 
