@@ -29,6 +29,8 @@ async fn suggested_sql_makes_a_table_fit_for_polling() {
                     "no index that returns the pending rows",
                 ],
             ),
+            // The new creation time is a better order than the application's IDs.
+            (0, &["no index that returns the pending rows"]),
         ] {
             let check = table.setup.run_command("check", &[]);
             check.assert_exit(code, findings);
