@@ -1,6 +1,7 @@
 //! Watches the unlisted tables while a connector runs.
 
 use std::collections::HashMap;
+use std::mem::replace;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -11,7 +12,7 @@ use crate::config::Connector;
 use crate::model::finding::Finding;
 use crate::model::{Cause, TableName, scale_check_interval};
 use crate::ops::ConnectorStatus;
-use crate::source::advisory::QueryError;
+use crate::source::advisory::unchecked;
 
 const INTERVAL: Duration = Duration::from_secs(30);
 /// The interval while a table may yet receive its first insert.
@@ -31,6 +32,7 @@ pub(in crate::driver) async fn watch_unlisted_tables<T>(
 
     let mut history = InsertHistory::default();
     let mut logged = Vec::new();
+    let mut has_logged_failure = false;
     loop {
         let started_at = clock::now();
         let mut pause = scale_check_interval(INTERVAL);
@@ -46,13 +48,10 @@ pub(in crate::driver) async fn watch_unlisted_tables<T>(
                 let cost = clock::elapsed(started_at) * PAUSE_FACTOR;
                 pause = pause.max(scale_check_interval(cost.min(MAX_PAUSE)));
             }
-            // The problems stay as they are. The relay reports any other error than a refusal.
+            // The problems stay as they are. If the database is away, the relay reports that.
             Err(error) => {
-                if let Some(unknown) = error.to_unknown(SUBJECT)
-                    && !logged.contains(&unknown)
-                {
-                    tracing::info!("{unknown}.");
-                    logged.push(unknown);
+                if !replace(&mut has_logged_failure, true) {
+                    tracing::info!("{}.", unchecked(SUBJECT, &error));
                 }
             }
         }
