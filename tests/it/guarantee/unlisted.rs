@@ -11,6 +11,11 @@ use crate::support::{eventually, topic};
 cells! {
     super::one_of_two_names_is_misspelt {
         wal: runs Wal::new(Publication::ForAllTables),
+        binlog: runs Binlog::for_later_tables(Topic),
+        change_tables: cannot "A connector does not start without a listed table's capture instance.",
+    }
+    super::table_has_nearly_the_name_of_the_outbox {
+        wal: runs Wal::new(Publication::OfOutboxes),
         binlog: runs Binlog::shared(Topic),
         change_tables: runs ChangeTables::new(Table),
     }
@@ -22,17 +27,39 @@ async fn one_of_two_names_is_misspelt(source: Box<dyn Source>) {
     deployment.list(&[OUTBOX, "invoces"]);
     deployment.begin_delivery().await;
 
-    let unsent = deployment.write("invoices", 1, Rows::Kept).await;
-    let process = deployment.relay.process();
-    process
-        .wait_for_problem("table_unlisted", "invoices is not in")
-        .await;
+    assert_insert_pages_and_is_not_sent(deployment, "invoices").await;
+}
 
-    let setup = &deployment.relay.setup;
-    setup
-        .run_command("audit", &["--all"])
-        .assert_exit(1, &["Not audited", "invoices is not in"]);
+async fn table_has_nearly_the_name_of_the_outbox(source: Box<dyn Source>) {
+    let mut deployment = Deployment::new(source).await;
+    deployment.create_outbox("outboxes").await;
+    deployment.begin_delivery().await;
+
+    assert_insert_pages_and_is_not_sent(deployment, "outboxes").await;
+}
+
+async fn assert_insert_pages_and_is_not_sent(mut deployment: Deployment, table: &str) {
+    let problem = format!("{table} is not in table.include.list");
+
+    // An insert from before the first search would only warn.
+    let mut unsent = Vec::new();
+    eventually("the table pages", async || {
+        unsent.extend(deployment.write(table, 1, Rows::Kept).await);
+        let detail = deployment
+            .relay
+            .process()
+            .find_problem("table_unlisted")
+            .await?;
+        detail.contains(&problem).then_some(())
+    })
+    .await;
+
+    deployment.write(OUTBOX, 1, Rows::Kept).await;
+    deployment.wait_for_last_event().await;
     assert_eq!(deployment.read_missing(), unsent);
+
+    let audit = deployment.relay.setup.run_command("audit", &["--all"]);
+    audit.assert_exit(1, &["Not audited", &problem]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
