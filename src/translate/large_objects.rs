@@ -19,6 +19,9 @@ use crate::router::MessageOptions;
 
 /// The number of digits of the largest OID.
 const MAX_DIGITS: usize = 10;
+/// The number of equal answers in a row that decide for all of a column's numbers. A single answer can
+/// mislead, because an object can have been unlinked, and an ID can equal an object's number by chance.
+const DECIDING_ANSWERS: u8 = 20;
 
 /// A payload column whose type can hold the number of a large object.
 #[derive(Debug, Clone)]
@@ -26,8 +29,10 @@ pub(crate) struct LargeObjectColumn {
     table: TableName,
     pub(crate) name: String,
     type_oid: TypeOid,
-    /// Whether one of its payloads was the number of an existing large object.
-    has_referred: bool,
+    /// The number that was last looked up, if a large object has it.
+    found: Option<u32>,
+    /// How many lookups in a row have had that outcome.
+    equal_answers: u8,
 }
 
 /// A payload that only the database can tell from the number of a large object.
@@ -53,13 +58,20 @@ impl LargeObjectColumn {
             table: table.clone(),
             name: name.to_owned(),
             type_oid: oid,
-            has_referred: false,
+            found: None,
+            equal_answers: 0,
         })
     }
 
     /// Returns whether the type alone shows that the values are such numbers.
     pub(crate) fn is_certain(&self) -> bool {
         self.type_oid == TypeOid::OID
+    }
+
+    /// Returns whether this payload is known to be the number of a large object.
+    fn refers_with(&self, number: TypeOid) -> bool {
+        let is_decided = self.found.is_some() && self.equal_answers >= DECIDING_ANSWERS;
+        self.is_certain() || self.found == Some(number.0) || is_decided && number.is_user_defined()
     }
 
     fn is_text(&self) -> bool {
@@ -99,20 +111,20 @@ impl EventTranslator {
         self.settings.large_objects = Some(objects);
     }
 
-    /// Returns the number that must be looked up before this event is sent: the first payload of its
-    /// table that the server could have assigned to a large object. The events are watched because
-    /// the table may be empty whenever it is inspected.
+    /// Returns the number that must be looked up before this event is sent: a payload that the server
+    /// could have assigned to a large object. The events are watched because the table may be empty
+    /// whenever it is inspected.
     pub(crate) fn suspected_number(&self, event: &Event<'_>) -> Option<SuspectedNumber> {
         let Event::Row(event) = event else {
             return None;
         };
         let table = self.tables.outbox(event.relation)?;
         let (index, column) = table.watched_payload.as_ref()?;
-        if column.is_certain() || column.has_referred {
+        let number = read_number(&event.row, *index)?;
+        if !number.is_user_defined() || column.refers_with(number) {
             return None;
         }
 
-        let number = read_number(&event.row, *index).filter(|it| it.is_user_defined())?;
         Some(SuspectedNumber {
             table: event.relation,
             number: number.0,
@@ -120,14 +132,23 @@ impl EventTranslator {
         })
     }
 
-    /// Takes the database's answer for all numbers in that column.
+    /// Takes the database's answer.
     pub(crate) fn judge_number(&mut self, suspect: &SuspectedNumber, is_large_object: bool) {
         let Some(StreamTable::Outbox(table)) = self.tables.described.get_mut(&suspect.table) else {
             return;
         };
-        match &mut table.watched_payload {
-            Some((_, column)) if is_large_object => column.has_referred = true,
-            watched => *watched = None,
+        let Some((_, column)) = &mut table.watched_payload else {
+            return;
+        };
+
+        if column.found.is_some() != is_large_object {
+            column.equal_answers = 0;
+        }
+        column.equal_answers = column.equal_answers.saturating_add(1);
+        column.found = is_large_object.then_some(suspect.number);
+
+        if !is_large_object && column.equal_answers >= DECIDING_ANSWERS {
+            table.watched_payload = None;
         }
     }
 
@@ -179,8 +200,7 @@ impl OutboxTable {
         let Some((index, column)) = &self.watched_payload else {
             return Ok(());
         };
-        let is_known = column.is_certain() || column.has_referred;
-        if !is_known || read_number(row, *index).is_none() {
+        if !read_number(row, *index).is_some_and(|number| column.refers_with(number)) {
             return Ok(());
         }
 

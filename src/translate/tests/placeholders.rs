@@ -152,13 +152,13 @@ fn unused_columns_and_raw_bytes_are_not_reported() {
     );
 }
 
-/// A database whose only large object has the number 17689.
-struct OneLargeObject;
+/// A database whose large objects have the numbers from 20,000 to 20,099.
+struct SomeLargeObjects;
 
 #[async_trait::async_trait]
-impl crate::model::LargeObjects for OneLargeObject {
+impl crate::model::LargeObjects for SomeLargeObjects {
     async fn contains(&self, number: u32) -> Result<bool, String> {
-        Ok(number == 17689)
+        Ok((20_000..20_100).contains(&number))
     }
 
     fn to_shared(&self) -> std::sync::Arc<dyn crate::model::LargeObjects> {
@@ -167,22 +167,25 @@ impl crate::model::LargeObjects for OneLargeObject {
 }
 
 #[tokio::test]
-async fn first_number_in_the_range_of_large_objects_decides_for_its_column() {
-    for (payloads, expected) in [
-        (["17689", "{}", "17690"], ["refused", "sent", "refused"]),
-        (["1", "17689", "a"], ["sent", "refused", "sent"]),
-        (["17690", "17689", "a"], ["sent"; 3]),
-        (["4294967296", "17689.5", "a"], ["sent"; 3]),
+async fn numbers_are_looked_up_until_many_answers_agree() {
+    // The numbers of the earlier events, further payloads, and which of those are refused.
+    for (earlier, payloads, expected) in [
+        (0..0, ["20000", "{}", "30000"], [true, false, false]),
+        (0..0, ["4294967296", "20000.5", "1"], [false; 3]),
+        (30_000..30_019, ["20000", "a", "20001"], [true, false, true]),
+        (30_000..30_020, ["20000", "a", "20001"], [false; 3]),
+        (20_000..20_020, ["30000", "{}", "1"], [true, false, false]),
     ] {
         let mut translator = EventTranslator::new(config(["t", "id", "content", ""])).unwrap();
-        translator.expect_large_objects(std::sync::Arc::new(OneLargeObject));
+        translator.expect_large_objects(std::sync::Arc::new(SomeLargeObjects));
         translator
             .register_relation(&relation(), &TableFacts::default())
             .unwrap();
 
         let mut outcomes = Vec::new();
-        for payload in payloads {
-            let values = ["7", "paid", payload].map(|text| Value::Text(text.as_bytes()));
+        let earlier = earlier.map(|number: u32| number.to_string());
+        for payload in earlier.chain(payloads.map(str::to_owned)) {
+            let values = ["7", "paid", payload.as_str()].map(|text| Value::Text(text.as_bytes()));
             let row = Row::new(values.into_iter().chain([Value::Null]));
             let event = Event::Row(EventRow::inserted(relation().id, row));
             if let Some(suspect) = translator.suspected_number(&event) {
@@ -190,13 +193,9 @@ async fn first_number_in_the_range_of_large_objects_decides_for_its_column() {
                 translator.judge_number(&suspect, answer.unwrap());
             }
 
-            outcomes.push(
-                match translator.translate(&event, Position::outside_wal()) {
-                    Ok(_) => "sent",
-                    Err(_) => "refused",
-                },
-            );
+            let result = translator.translate(&event, Position::outside_wal());
+            outcomes.push(result.is_err());
         }
-        assert_eq!(outcomes, expected, "{payloads:?}");
+        assert!(outcomes.ends_with(&expected), "{payloads:?}: {outcomes:?}");
     }
 }
