@@ -31,6 +31,7 @@ pub(super) fn options(
         due: predicate(reader, MappingOptions::DUE, database),
         ignored: predicate(reader, MappingOptions::IGNORED, database),
         states: states(reader, database, polling.queue.keep),
+        locks_rows: polling.instances == Instances::Any,
         lease_table: lease_table(reader).filter(|_| polling.instances != Instances::Any),
         time_zone: time_zone(reader, database),
         ..MappingOptions::default()

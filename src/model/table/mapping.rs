@@ -22,6 +22,8 @@ pub(crate) struct MappingOptions {
     pub(crate) states: Option<StateOptions>,
     /// The table through which instances coordinate instead of locks (`outboxd.poll.lease.table`).
     pub(crate) lease_table: Option<TableName>,
+    /// Whether the instances lock the rows that they read (`outboxd.poll.instances=any`).
+    pub(crate) locks_rows: bool,
     /// The zones of timestamp columns that store none (`outboxd.poll.time.zone`).
     pub(crate) time_zone: ZoneSetting,
     /// The values that the message options need from the database.

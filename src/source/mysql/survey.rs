@@ -74,7 +74,7 @@ impl Surveyor for MySqlSurveyor {
                 },
                 column_type: ColumnType::from_oid(column.type_oid, column.type_modifier),
                 is_nullable: definition.is_nullable,
-                is_auto_increment: definition.is_auto_increment,
+                is_auto_increment: layout.is_sequence(definition),
                 is_computed: definition.generated.is_some(),
                 default: default_sql(definition, &layout),
                 labels: match data_type {

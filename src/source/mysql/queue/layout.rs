@@ -2,7 +2,9 @@
 
 use super::Result;
 use crate::model::{RelationId, TableKind, TableName, short_digest};
-use crate::source::mysql::catalog::{self, CatalogDefault, ColumnDefinition, TableDefinition};
+use crate::source::mysql::catalog::{
+    self, CatalogDefault, ColumnDefinition, DataType, TableDefinition,
+};
 use crate::source::mysql::connection::{Connection, quote, quote_table};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
@@ -130,19 +132,21 @@ impl Layout {
     /// Returns the unique keys, and the columns that the server numbers.
     pub(in crate::source::mysql) fn column_properties(&self) -> ColumnProperties {
         let columns = self.definition.columns.iter();
-        let sequences = columns.filter(|column| {
-            let default = self.default_expression(&column.name).unwrap_or_default();
-            let default = default.to_lowercase();
-            column.is_auto_increment
-                || ["nextval(", "uuid_short("]
-                    .iter()
-                    .any(|name| default.contains(name))
-        });
+        let sequences = columns.filter(|column| self.is_sequence(column));
         ColumnProperties {
             unique_keys: self.unique_keys(),
             sequences: sequences.map(|column| column.name.clone()).collect(),
             ..ColumnProperties::default()
         }
+    }
+
+    /// Returns whether the server numbers the rows in this column.
+    pub(in crate::source::mysql) fn is_sequence(&self, column: &ColumnDefinition) -> bool {
+        let default = self.default_expression(&column.name).unwrap_or_default();
+        let default = default.to_lowercase();
+        let is_counted = default.contains("nextval(") || default.contains("uuid_short(");
+        column.is_auto_increment
+            || is_counted && matches!(column.data_type(), DataType::Integer { .. })
     }
 
     pub(in crate::source::mysql) fn engine(&self) -> Option<&str> {

@@ -1,9 +1,9 @@
 //! The columns that identify a row and those that define the delivery order.
 
 use super::{ColumnProperties, is_integer};
-use crate::model::{Column, MappingOptions, TypeOid};
+use crate::model::{Column, MappingOptions, TypeOid, find_common_name};
 use crate::source::poll::{MappingProblem, QueueProblem};
-use crate::source::table::Table;
+use crate::source::table::{CREATED_NAMES, Table};
 
 /// The identity and the order of a table's rows, as column indexes.
 #[derive(Debug, Clone, Default)]
@@ -33,19 +33,13 @@ pub(super) struct OrderCandidates<'t> {
 
 impl OrderCandidates<'_> {
     /// Returns the indexes of the columns by which rows are sent unless an order is configured.
-    /// `any_number` is the first unique integer.
+    /// `number` is the index of the integer that was found by name, or else of the first unique one.
     fn choose(
         &self,
         table: &Table,
         properties: &ColumnProperties,
-        any_number: Option<usize>,
+        number: Option<usize>,
     ) -> Vec<usize> {
-        let index_of = |column: &Column| table.column_index(&column.name);
-        let number = self.number.and_then(index_of).or(any_number);
-        if self.is_number_configured {
-            return Vec::from_iter(number);
-        }
-
         let sequences = &properties.sequences;
         let named_sequence = self.number.map(|column| &column.name);
         let named_sequence = named_sequence.filter(|name| sequences.contains(name));
@@ -58,17 +52,17 @@ impl OrderCandidates<'_> {
             let is_id = column.name.eq_ignore_ascii_case("id");
             !is_id && !properties.with_default.contains(&column.name)
         });
+        let index_of = |column: &Column| table.column_index(&column.name);
         let created = self.created.and_then(index_of);
         let created = created.or_else(|| table.column_index(&table.creation_time_column(None)?));
 
         match (created.filter(|_| !is_counter), number) {
             (Some(created), Some(number)) if !properties.has_write_order => vec![created, number],
             (Some(only), _) | (None, Some(only)) => vec![only],
-            // A date may be the business's own, so it is worse than the order of writing.
-            (None, None) if properties.has_write_order => Vec::new(),
             (None, None) => {
-                let date = table.sole_date_column();
-                Vec::from_iter(date.and_then(|name| table.column_index(&name)))
+                let named = find_common_name(&table.relation.columns, CREATED_NAMES);
+                let day = named.filter(|column| column.type_oid == TypeOid::DATE);
+                Vec::from_iter(day.and_then(index_of))
             }
         }
     }
@@ -91,11 +85,19 @@ impl RowKeys {
             columns.get(*index).is_some_and(is_integer) && unique_keys.contains(&vec![*index])
         };
         let mut order = find_columns(table, MappingOptions::ORDER_BY, &options.order_by)?;
-        if order.is_empty() {
-            let any_number = (0..columns.len()).find(is_number);
-            order = candidates.choose(table, properties, any_number);
+        let named = candidates.number;
+        let named = named.and_then(|column| table.column_index(&column.name));
+        let number = named.or_else(|| (0..columns.len()).find(is_number));
+        let number = number.filter(|_| order.is_empty());
+
+        // Instances that lock rows keep no order, and a sort would lock the whole backlog.
+        if number.is_some() && (candidates.is_number_configured || options.locks_rows) {
+            order.extend(number);
+        } else if order.is_empty() {
+            order = candidates.choose(table, properties, number);
         }
-        let is_unordered = order.is_empty();
+        let first = order.first().copied();
+        let is_unordered = first.is_none();
 
         let configured = find_columns(table, MappingOptions::IDENTITY, &options.identity)?;
         let mut keys = unique_keys.iter();
@@ -103,8 +105,8 @@ impl RowKeys {
             let key = keys.find(|key| key.iter().all(|index| configured.contains(index)));
             key.cloned()
                 .ok_or_else(|| identity_not_unique(table, options))?
-        } else if let Some(number) = order.first().filter(|index| is_number(index)) {
-            vec![*number]
+        } else if let Some(number) = first.filter(is_number).or(number.filter(is_number)) {
+            vec![number]
         } else {
             let is_required = |column| !table.is_nullable(column);
             let key = keys.find(|key| table.columns_at(key).into_iter().all(is_required));

@@ -116,6 +116,7 @@ pub(in crate::source) fn parse_settings(
     let options = MappingOptions {
         identity: names("identity"),
         order_by: names("order.by"),
+        locks_rows: settings.contains(&"instances=any"),
         due: predicate("due"),
         ignored: predicate("ignored"),
         states: predicate("pending").map(|pending| StateOptions {
@@ -226,6 +227,17 @@ fn order_is_the_sequence_else_the_creation_time() {
             "id uuid key, created_on date",
             "due=",
             ("created_on id", false),
+        ),
+        ("id text key, invoice_date date", "due=", ("id", false)),
+        (
+            "id int key assigned, created_at time",
+            "instances=any",
+            ("id", true),
+        ),
+        (
+            "id int key assigned null, created_at time",
+            "due=",
+            ("created_at id", false),
         ),
         ("id int key, At time", "order.by=At", ("At id", false)),
         ("id int key, at time", "order.by=id, at", ("id", true)),

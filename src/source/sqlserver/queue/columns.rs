@@ -78,7 +78,8 @@ impl CatalogColumn {
     /// Returns whether the server numbers the rows in this column. Its cache is shared by all sessions.
     pub(super) fn is_sequence(&self) -> bool {
         let default = self.default.as_deref().unwrap_or_default();
-        self.is_identity || default.to_uppercase().contains("NEXT VALUE FOR")
+        let is_counted = default.to_uppercase().contains("NEXT VALUE FOR");
+        self.is_identity || is_counted && !self.type_name.ends_with("char")
     }
 
     fn schema_default(&self) -> Option<String> {
