@@ -31,7 +31,7 @@ mod teardown;
 mod unlisted;
 mod wal;
 
-pub(crate) use check::{check_connector, would_fall_back};
+pub(crate) use check::check_connector;
 pub(crate) use command::{CommandError, Output};
 pub(crate) use dead_rows::DeadRows;
 pub(crate) use interface::{SkipTarget, SourceDriver};

@@ -164,7 +164,7 @@ groups:
       - alert: OutboxdNeedsAttention
         # The warnings that have no alert of their own.
         expr: >-
-          outboxd_problem{cause=~"default_mark|exactly_once_fallback|log_growing|replicas_differ|rows_rejected|rows_unlisted"} > 0
+          outboxd_problem{cause=~"default_mark|log_growing|replicas_differ|rows_rejected|rows_unlisted"} > 0
           or outboxd_problem{cause=~"server_read_only|slot_abandoned|state_not_stored|table_at_risk|table_awaited"} > 0
         for: 10m
         labels: {severity: warn}

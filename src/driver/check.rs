@@ -5,7 +5,7 @@ use super::unlisted::check_unlisted_tables;
 use super::{Output, select};
 use crate::config::Connector;
 use crate::model::finding::Finding;
-use crate::relay::findings::{Outlook, check_messages, check_with_sink};
+use crate::relay::findings::{check_messages, check_with_sink};
 
 /// Checks the database and the broker independently, so that one failure does not hide another.
 pub(crate) async fn check_connector(config: &Connector, output: &dyn Output) -> Vec<Finding> {
@@ -32,9 +32,4 @@ pub(crate) async fn check_connector(config: &Connector, output: &dyn Output) -> 
         findings.retain(|finding| !finding.may_be_consequence);
     }
     findings
-}
-
-/// Returns whether `run` would fall back from exactly-once delivery.
-pub(crate) async fn would_fall_back(config: &Connector) -> bool {
-    check_guarantee(config, &*select(config)).await.outlook == Outlook::AtLeastOnce
 }

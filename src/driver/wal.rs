@@ -113,10 +113,6 @@ impl SourceDriver for WalDriver<'_> {
         Guarantee::for_wal(self.0)
     }
 
-    async fn has_delivered_exactly_once(&self) -> bool {
-        relay::findings::has_delivered_exactly_once(self.0).await
-    }
-
     async fn skip(
         &self,
         target: SkipTarget,

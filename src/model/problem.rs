@@ -203,8 +203,6 @@ causes! {
     SlotAbandoned: "slot_abandoned", Warn, Some("decommission");
     /// The connector's store refuses its position record and its gaps, or its name beside its position.
     StateNotStored: "state_not_stored", Warn, None;
-    /// Exactly-once delivery was requested, but events are delivered at least once.
-    ExactlyOnceFallback: "exactly_once_fallback", Warn, Some("exactly-once");
     /// The periodic check of the log and the tables fails.
     CheckFailing: "check_failing", Warn, None;
     /// A gap has not been audited yet, or an audit could not rule out a suspected loss.

@@ -116,7 +116,6 @@ impl ConnectorStatus {
             Cause::StateExpired => "position can expire",
             Cause::StateNotStored => "gaps not stored",
             Cause::TableAtRisk => "table at risk",
-            Cause::ExactlyOnceFallback => "at least once",
             Cause::CheckFailing => "unchecked",
             _ => return None,
         })

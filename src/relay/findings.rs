@@ -12,9 +12,7 @@ mod registry;
 mod routes;
 mod sink;
 
-pub(crate) use exactly_once::{
-    GuaranteeReport, Outlook, check_exactly_once, has_delivered_exactly_once,
-};
+pub(crate) use exactly_once::{GuaranteeReport, Outlook, check_exactly_once};
 pub(crate) use keys::check_keys;
 pub(crate) use large_objects::check_large_objects;
 pub(crate) use messages::check_messages;

@@ -93,7 +93,6 @@ fn provoke(cause: Cause) -> (Monitor, ConnectorStatus) {
         | Cause::SlotAbandoned
         | Cause::StateNotStored
         | Cause::StateExpired
-        | Cause::ExactlyOnceFallback
         | Cause::HoldingSlotLeft
         | Cause::TableUnlisted
         | Cause::RowsUnlisted
@@ -258,11 +257,11 @@ fn shipped_alerts_agree_on_every_cause() {
 #[tokio::test(start_paused = true)]
 async fn lasting_problem_is_repeated_at_the_rate_of_its_severity() {
     let (monitor, status) = provoke(Cause::EventRejected);
-    status.set_standing_problems(Cause::ExactlyOnceFallback, vec!["no permission".to_owned()]);
+    status.set_standing_problems(Cause::StateNotStored, vec!["no permission".to_owned()]);
     let log = log_during(&monitor, &status, Duration::from_secs(330)).await;
     let count = |cause: Cause| log.iter().filter(|it| it["cause"] == cause.name()).count();
     assert_eq!(
-        [Cause::EventRejected, Cause::ExactlyOnceFallback].map(count),
+        [Cause::EventRejected, Cause::StateNotStored].map(count),
         [5, 1]
     );
 

@@ -245,7 +245,6 @@ impl Deployment {
         // The name is part of the transactional ID, which tests must not share.
         self.relay.setup.set("name", self.source.name());
         self.set("exactly.once.support", "required");
-        self.set("outboxd.exactly.once.fallback", "none");
         self.oracle.transactional_broker = Some(self.kafka.clone());
     }
 

@@ -59,12 +59,10 @@ impl WalRelay<'_> {
             .disconnect(config.delivery.server_shutdown_grace);
 
         let sink = self.producer.options().clone();
-        let _note_task = if self.producer.is_exactly_once() {
-            let guarantee = self.guarantee_start(&prepared, stop);
-            Some(guarantee.fence(&mut upstream, &disconnect).await?)
-        } else {
-            None
-        };
+        if self.producer.is_exactly_once() {
+            let guarantee = self.guarantee_start(stop);
+            guarantee.fence(&mut upstream, &disconnect).await?;
+        }
 
         let delivery = self.producer.open(&config.delivery, status).await?;
         if let Some(reason) = delivery.on_connected(system.clone()).break_reason() {
@@ -286,7 +284,7 @@ impl WalRelay<'_> {
         stop: &Stop,
     ) -> Result<(), Failure> {
         let mut translator = self.translator()?;
-        let guarantee = self.guarantee_start(prepared, stop);
+        let guarantee = self.guarantee_start(stop);
         guarantee.test_before_snapshot().await?;
 
         let limits = &self.config.delivery;
@@ -317,16 +315,10 @@ impl WalRelay<'_> {
         Ok(())
     }
 
-    fn guarantee_start<'a>(
-        &'a mut self,
-        prepared: &'a PreparedStream,
-        stop: &'a Stop,
-    ) -> GuaranteeStart<'a> {
+    fn guarantee_start<'a>(&'a mut self, stop: &'a Stop) -> GuaranteeStart<'a> {
         GuaranteeStart {
             producer: &mut self.producer,
             config: self.config,
-            prepared,
-            gaps: &self.gaps,
             stop,
             status: self.status,
         }
