@@ -162,6 +162,8 @@ pub(super) fn resolve(
     let routed = outboxes(reader, tables.clone(), &router, &context);
     *tables = add_unrouted(reader, routed, transforms, Arc::clone(&changes), context);
     let changed_deletes = replaced_version::ask(reader, tables, &changes);
+    let mut guesses = reader.take_guesses();
+    guesses.retain(|_| !super::own_mapping::is_own_mapping(reader));
     if let Connector::Postgres(config) = &mut source {
         changes::add_messages(reader, &mut config.source)?;
     }
@@ -190,6 +192,7 @@ pub(super) fn resolve(
         router,
         changes,
         changed_deletes: changed_deletes.map(Arc::new),
+        guesses: guesses.into(),
         transforms: chain,
         expansion: expansion?,
         decoding: decoding.unwrap_or_default(),

@@ -148,8 +148,11 @@ fn report_invalid(raw: &mut RawConfig, report: &mut ConfigReport) {
                 true => "that the option is not set".to_owned(),
                 false => entry.display_value(),
             };
-            let key = raw.display_key(key);
-            report.assumption(entry.origin(), &key, message, &value, remedy);
+            let display_key = raw.display_key(key);
+            report.assumption(entry.origin(), &display_key, message, &value, remedy);
+            if matches!(key.as_str(), "key.converter" | "value.converter") && !entry.is_unset() {
+                report.mark_guess();
+            }
         }
     }
     raw.entries.retain(|_, entry| !entry.is_unset());

@@ -329,7 +329,26 @@ impl Survey {
     pub(crate) fn findings(&self, checklist: Checklist, of_slot: Vec<Finding>) -> Vec<Finding> {
         let mut findings = checklist.around(self.holding_finding().into_iter().chain(of_slot));
         findings.extend(self.trial_findings());
+        if self.is_certain_first_start() {
+            findings.extend(self.config().refuse_guesses());
+        }
         findings
+    }
+
+    /// Returns whether outboxd is known to have sent events of this connector, or to have begun to.
+    pub(super) fn has_run(&self) -> bool {
+        // A position is no evidence, because the conversion of a slot stores one too.
+        let mut states = self.inherited_state().into_iter().chain([&self.stored]);
+        self.situation.reader == Reader::Outboxd
+            || self.situation.record.was_seen_in_use
+            || states.any(|stored| stored.has_checkpoint() || stored.has_unfinished_start())
+    }
+
+    /// Returns whether outboxd has left no trace, although it would have. Without a store, a stopped
+    /// connector leaves none.
+    pub(super) fn is_certain_first_start(&self) -> bool {
+        let keeps_state = self.state.is_writable() && !self.situation.drops_slot_on_stop;
+        !self.has_run() && (keeps_state || !self.situation.has_publication)
     }
 
     /// Returns a checklist in which one outbox's error remains an error beside usable outboxes.
