@@ -64,7 +64,7 @@ fn both_generations_of_option_names_are_equivalent() {
                 "EventType"
             ]
         );
-        assert_eq!(source.outbox.keep, Some(7 * 24 * 60 * 60));
+        assert_eq!(source.outbox.keep, None);
         assert_eq!(config.common.name, "orders");
         assert_eq!(warnings, []);
         let settings = &config.common.settings;
