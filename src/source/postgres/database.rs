@@ -63,8 +63,7 @@ pub struct Database {
     prepared: Mutex<HashMap<String, Statement>>,
     /// A statement that precedes each request in text format. See [`Self::set_guard`].
     guard: Mutex<String>,
-    /// The time after which a polling session gives up a request and closes the connection. It takes the
-    /// watchdog's place, because it also works behind a pooler.
+    /// The time after which the client gives up a request and closes the connection.
     response_timeout: Mutex<Option<Duration>>,
     pub(super) watchdog: Watchdog,
     /// The signal that limits the time which the connection task has left, once this is dropped.
@@ -272,7 +271,7 @@ impl Database {
         &self,
         statement_timeout: Duration,
     ) -> Result<(), SourceError> {
-        *self.response_timeout.lock() = Some(statement_timeout + RESPONSE_MARGIN);
+        self.set_response_timeout(Some(statement_timeout + RESPONSE_MARGIN));
         self.watchdog.release();
 
         self.set(&[TEXT_FORMAT, POLLING].concat()).await?;
@@ -285,6 +284,12 @@ impl Database {
         let listen = format!("LISTEN {NOTIFICATIONS}");
         let result = self.execute("setting up the session", &listen).await;
         result.or_log("for new rows between polls").map(drop)
+    }
+
+    /// Limits the wait for each response, for a session whose statements are all short. Unlike the
+    /// watchdog, this also works behind a pooler.
+    pub(super) fn set_response_timeout(&self, timeout: Option<Duration>) {
+        *self.response_timeout.lock() = timeout;
     }
 
     /// Has a statement run before each later request in text format, in the same transaction. It

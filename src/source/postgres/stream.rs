@@ -414,7 +414,7 @@ pub(super) async fn identify_system(
 }
 
 /// Returns the text format settings, and disables the timeouts that could terminate a stream.
-fn session_settings(major_version: u32, wal_sender_timeout: Option<Duration>) -> String {
+pub(super) fn session_settings(major_version: u32, wal_sender_timeout: Option<Duration>) -> String {
     let timeout = wal_sender_timeout.map(|timeout| format!("{}ms", timeout.as_millis()));
     let settings = TEXT_FORMAT.iter().chain(NO_TIMEOUTS).copied();
     let statements = settings

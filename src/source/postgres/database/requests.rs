@@ -207,7 +207,7 @@ impl Database {
         }
     }
 
-    /// Closes the connection if `work` outlasts the response timeout of a polling session.
+    /// Closes the connection if `work` outlasts the [response timeout](Self::set_response_timeout).
     async fn with_timeout<T>(
         &self,
         operation: &'static str,
