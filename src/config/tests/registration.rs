@@ -521,3 +521,15 @@ fn stored_secret_follows_no_change_of_its_address() {
         );
     }
 }
+
+#[test]
+fn other_names_for_tls_files_give_a_registration_no_access() {
+    assert_refused("", "driver.sslrootcert=Cargo.toml");
+    assert_refused("", "database.ssl-key=Cargo.toml");
+
+    let variables = "PGSSLMODE=require PGSSLCERT=worker.pem PGSSLKEY=worker.key";
+    let connector = assert_accepted(variables, "").into_postgres().unwrap();
+    let tls = &connector.source.tls;
+    assert_eq!(tls.mode, crate::source::postgres::SslMode::Require);
+    assert_eq!(tls.client, None);
+}
