@@ -63,6 +63,11 @@ cells! {
         binlog: runs Binlog::shared(Topic),
         change_tables: cannot "The connector takes no snapshot. It starts from the oldest change.",
     }
+    first_start::rows_of_an_interrupted_snapshot_are_deleted {
+        wal: runs Wal::routed(),
+        binlog: runs Binlog::shared(Table),
+        change_tables: cannot "The connector takes no snapshot. It starts from the oldest change.",
+    }
 
     outboxes::outbox_is_added_to_the_log {
         wal: runs Wal::new(Publication::OfOutboxes),

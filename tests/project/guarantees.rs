@@ -17,7 +17,13 @@ const SOURCES: &[(&str, &[&str])] = &[
 const SCENARIOS_BY_ROW: &[(&str, &[&str])] = &[
     ("broker is unavailable", &["broker_is_away"]),
     ("second process", &["file_is_copied"]),
-    ("snapshot is interrupted", &["snapshot_is_interrupted"]),
+    (
+        "snapshot is interrupted",
+        &[
+            "snapshot_is_interrupted",
+            "rows_of_an_interrupted_snapshot_are_deleted",
+        ],
+    ),
     (
         "missing, misspelt or unreadable",
         &[
