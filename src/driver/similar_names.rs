@@ -20,8 +20,13 @@ pub(super) fn is_similar(written: &TableName, table: &TableName) -> bool {
     !is_system && may_be_meant && is_near(&written.name, &table.name)
 }
 
-/// Returns whether two unqualified names differ only as a misspelling would.
-pub(super) fn is_near(one: &str, other: &str) -> bool {
+/// Returns whether one name is a misspelling of the other, or another usual name for the same outbox.
+fn is_near(one: &str, other: &str) -> bool {
+    is_misspelling(one, other) || !is_series(one, other) && stem(&fold(one)) == stem(&fold(other))
+}
+
+/// Returns whether two unqualified names differ only by a slip, or as singular and plural.
+pub(super) fn is_misspelling(one: &str, other: &str) -> bool {
     if is_series(one, other) {
         return false;
     }
@@ -30,7 +35,7 @@ pub(super) fn is_near(one: &str, other: &str) -> bool {
         true => 1,
         false => 2,
     };
-    osa_distance(&one, &other) <= limit || stem(&one) == stem(&other)
+    osa_distance(&one, &other) <= limit || singular(&one) == singular(&other)
 }
 
 /// Returns whether the names differ only in a number or a label, as those of shards do.
@@ -51,12 +56,17 @@ fn fold(name: &str) -> String {
         .replace(|c: char| !c.is_alphanumeric(), "")
 }
 
+/// Removes a plural ending, or the letter that one would replace.
+fn singular(name: &str) -> &str {
+    let mut endings = ["ies", "es", "s", "e", "y"].iter();
+    endings
+        .find_map(|ending| name.strip_suffix(ending))
+        .unwrap_or(name)
+}
+
 /// Removes a plural ending, and a general noun after `outbox`.
 fn stem(name: &str) -> &str {
-    let mut endings = ["ies", "es", "s", "e", "y"].iter();
-    let singular = endings
-        .find_map(|ending| name.strip_suffix(ending))
-        .unwrap_or(name);
+    let singular = singular(name);
     let mut nouns = ["event", "messag", "entr", "record", "item", "tabl"].iter();
     let outbox = nouns.find_map(|noun| singular.strip_suffix(noun));
     outbox

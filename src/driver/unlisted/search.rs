@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 
-use crate::driver::similar_names::{is_near, is_similar};
+use crate::driver::similar_names::{is_misspelling, is_similar};
 use crate::model::{MatchError, TableKind, TableName, TableSelection};
 use crate::source::table::directory::DirectoryEntry;
 
@@ -130,9 +130,11 @@ impl ListedNames {
             return Some(Resemblance::NearUnmatchedEntry(entry.clone()));
         }
 
-        // Another schema belongs to another service or tenant, whose outbox may have the same name.
+        // A listed table that exists is less likely to be a mistake. Other services have outboxes too,
+        // in their own schemas or under names such as `outbox_messages`.
         let is_near_outbox = |outbox: &&TableName| {
-            outbox.schema.eq_ignore_ascii_case(&table.schema) && is_near(&outbox.name, &table.name)
+            outbox.schema.eq_ignore_ascii_case(&table.schema)
+                && is_misspelling(&outbox.name, &table.name)
         };
         let outbox = self.outboxes.iter().find(is_near_outbox)?;
         Some(Resemblance::NearOutbox(outbox.clone()))
@@ -196,7 +198,7 @@ mod tests {
             ),
             (
                 "public.outbox",
-                "outbox outboxes inbox billing.outbox",
+                "outbox outboxes inbox outbox_messages billing.outbox",
                 "outboxes",
             ),
             ("public.outbox_1", "outbox_1 outbox_2", ""),
@@ -213,6 +215,7 @@ mod tests {
             ("public.outbox,invoices", "outbox app.invoices", "invoices"),
             ("public.outbox", "app.outbox", "outbox"),
             ("shop.dbo.outbox", "dbo.outbox", "outbox"),
+            ("public.outbox", "outbox_events", "outbox_events"),
             ("public.ignord", "ignored", ""),
             (r"tenant_.*\.outbox", "outbox", ""),
         ] {
