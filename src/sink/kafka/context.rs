@@ -331,7 +331,9 @@ impl ProducerContext<OrderedPartitioner> for DeliveryContext {
         let (message, offset) = match result {
             Ok(message) => (message, Ok(message.offset())),
             Err((error, message)) => {
-                if error.rdkafka_error_code() == Some(RDKafkaErrorCode::MessageSizeTooLarge) {
+                use RDKafkaErrorCode::{MessageBatchTooLarge, MessageSizeTooLarge};
+                let code = error.rdkafka_error_code();
+                if matches!(code, Some(MessageSizeTooLarge | MessageBatchTooLarge)) {
                     self.oversized_batch.on_rejected(message);
                 }
                 (message, Err(error))
