@@ -16,6 +16,8 @@ use crate::support::{WAIT_TIMEOUT, topic};
 /// The cost of a topic and of each of its partitions, according to docs/operate/deploy.md.
 const TOPIC_KIB: u64 = 64;
 const PARTITION_KIB: u64 = 8;
+/// The part of that cost which a connector's own memory includes.
+const INCLUDED_MIB: u64 = 2;
 
 const ROUND_TRIP: Duration = Duration::from_millis(20);
 /// 12,000 events at 400 a second.
@@ -53,7 +55,8 @@ async fn assert_peak_fits(topics: u16, partitions: u16) {
     outboxd.wait_for_log("partitions are now spread over").await;
 
     let peak = outboxd.peak_memory_kib() / 1024;
-    let cost = u64::from(topics) * (TOPIC_KIB + u64::from(partitions) * PARTITION_KIB) / 1024;
+    let topic_kib = TOPIC_KIB + u64::from(partitions) * PARTITION_KIB;
+    let cost = (u64::from(topics) * topic_kib).div_ceil(1024) - INCLUDED_MIB;
     let limit = PROCESS_MIB + default_budget_mib() + CONNECTOR_MIB + cost;
     let measured =
         format!("{topics} × {partitions}: peak {peak} MiB, idle {idle} MiB, limit {limit} MiB");
