@@ -302,8 +302,8 @@ impl ExactlyOnce {
     ) -> Result<SinkConnection, Failure> {
         self.guarantee.limit = self.transactions.successor_limit();
 
-        if let Some(mut fenced) = self.guarantee.start(driver).await?
-            && let Some(next) = &mut fenced.exactly_once
+        let mut fenced = self.guarantee.start(driver).await?;
+        if let Some(next) = &mut fenced.exactly_once
             && next.stored == self.stored
         {
             self.journal.on_last_rejected();
