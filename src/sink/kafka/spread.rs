@@ -127,6 +127,8 @@ pub(super) struct Spread {
     limit: usize,
     /// The half of the memory share that is not reserved for events.
     max_bytes: usize,
+    /// The part of that half which the topics' copies have not taken.
+    max_client_bytes: usize,
     extra_clients: Vec<PacedClient>,
     pacing: PacingLimits,
     queue: QueueTime,
@@ -143,6 +145,7 @@ impl Spread {
             pacing,
             limit: 1,
             max_bytes: 0,
+            max_client_bytes: 0,
             extra_clients: Vec::new(),
             queue: QueueTime::default(),
             opening: JoinSet::new(),
@@ -193,14 +196,14 @@ impl Spread {
     /// Leaves the topics the memory that the clients do not need, and returns what both take.
     fn divide_memory(&mut self, context: &DeliveryContext) -> usize {
         let brokers = context.broker_count.load(Ordering::Relaxed);
-        self.limit = self.options.limit(self.max_bytes, brokers);
-        if self.extra_clients.is_empty() {
-            return 0;
-        }
-
         let client_bytes = self.extra_clients.len() * self.options.client_bytes(brokers);
         let room = self.max_bytes.saturating_sub(client_bytes);
-        let taken = client_bytes + context.partitions.share_memory(room);
+        let copy_bytes = context.partitions.share_memory(room);
+
+        self.max_client_bytes = self.max_bytes.saturating_sub(copy_bytes);
+        self.limit = self.options.limit(self.max_client_bytes, brokers);
+
+        let taken = client_bytes + copy_bytes;
         taken.next_multiple_of(REPORTED_BYTES).min(self.max_bytes)
     }
 
@@ -224,7 +227,7 @@ impl Spread {
         let demand = Demand {
             clients: 1 + self.extra_clients.len(),
             limit: self.limit,
-            max_bytes: self.max_bytes,
+            max_bytes: self.max_client_bytes,
             options: self.options,
         };
         if demand.clients >= demand.limit || !self.opening.is_empty() {
