@@ -38,10 +38,8 @@ async fn run_queries(database: &Database, survey: &Survey) -> Result<(), SourceE
     let outboxes = &survey.facts.stream.tables;
 
     let ids = Vec::from_iter(outboxes.iter().map(|outbox| outbox.table.id));
-    let observation = database.observe(source, &ids).await?;
-    if let Some(publication) = &observation.publication {
-        database.catalog_writes(&[publication.changed_by]).await?;
-    }
+    database.observe(source, &ids).await?;
+    database.horizon(source).await?;
 
     let start = DueStart::find(database, survey).await?;
     if start.is_none_or(|start| start.snapshot.is_none()) {
