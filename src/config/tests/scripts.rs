@@ -142,6 +142,7 @@ fn explain_shows_a_topic_from_the_environment_but_no_secret() {
     let from_compose = |name: &str| {
         let text = format!(
             "services:\n  s:\n    environment:\n      - DEBEZIUM_{}=${{{name}}}.orders\n      \
+             - DEBEZIUM_SINK_TYPE=kafka\n      \
              - DEBEZIUM_TRANSFORMS=outbox\n      \
              - DEBEZIUM_TRANSFORMS_OUTBOX_TYPE=io.debezium.transforms.outbox.EventRouter\n",
             TOPIC.to_uppercase().replace('.', "_")

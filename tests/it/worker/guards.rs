@@ -191,13 +191,16 @@ async fn assert_file_is_read_only(api: &RestApi, config: &Map<String, Value>) {
 async fn connector_from_a_file_is_read_only_with_and_without_a_worker() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let mut files = Setup::new(&database);
+    for key in ["key.converter", "value.converter"] {
+        files.set(key, "org.apache.kafka.connect.storage.StringConverter");
+    }
     let mut outboxd = files.start().await;
     let api = RestApi::at(&outboxd.wait_for_http_address().await);
     assert_file_is_read_only(&api, &files.connector).await;
     assert_eq!(api.register("other", &files.connector).await.0, 405);
     assert_eq!(outboxd.stop().await, 0);
 
-    files.connector = example_connector(&database);
+    files.connector = registrable(&files);
     let mut setup = WorkerSetup::new(&database);
     setup.arguments = vec![files.write_connector_file().display().to_string()];
     let worker = setup.start().await;
