@@ -62,6 +62,17 @@ impl StatusArgs {
             }
         };
 
+        // A running instance reports these itself, and knows more.
+        if verdict.is_unknown() {
+            let unlisted = driver::check_unlisted_tables(config).await;
+            for finding in unlisted.findings {
+                if let Some(cause) = finding.cause {
+                    summary.causes.push(cause);
+                    summary.details.remarks.push(Remark::Finding(finding));
+                }
+            }
+        }
+
         let snapshot = verdict.activity.as_ref().and_then(|it| it.snapshot);
         let unsent_rows = snapshot.map(|progress| progress.pending().into());
         if let Some(rows) = unsent_rows.or(summary.backlog.unsent_rows) {
