@@ -164,9 +164,7 @@ pub(super) fn resolve(
     let changed_deletes = replaced_version::ask(reader, tables, &changes);
     let mut guesses = reader.take_guesses();
     guesses.retain(|_| !super::own_mapping::is_own_mapping(reader));
-    if let Connector::Postgres(config) = &mut source {
-        changes::add_messages(reader, &mut config.source)?;
-    }
+    source.add_messages(reader)?;
     source.set_router_columns(reader, &router);
     let map = match fixed_topic {
         Some(topic) => Some(TopicMap::to_one(topic)),

@@ -124,6 +124,14 @@ impl Connector<()> {
         }
     }
 
+    /// See [`super::changes::add_messages`].
+    pub(super) fn add_messages(&mut self, reader: &mut ConfigReader<'_>) -> Option<()> {
+        match self {
+            Self::Postgres(config) => super::changes::add_messages(reader, &mut config.source),
+            Self::SqlServer(_) | Self::MySql(_) | Self::Cosmos(_) => Some(()),
+        }
+    }
+
     /// Tells the source what the router needs from it: time zones, a document's properties, or
     /// computed values.
     pub(super) fn set_router_columns(
