@@ -336,9 +336,11 @@ impl Setup<'_> {
         let mut notices = slot::describe_unread_slot(&survey);
         notices.retain(|_| !is_answered);
         Ok(plan_steps(Some(facts), &rows, config).map(|mut steps| {
-            if resumes {
+            // An answer must not need the publication's owner, who alone can write the marker.
+            if resumes || is_answered {
                 steps.retain(|step| step.kind != StepKind::Slot);
-            } else if !situation.needs_conversion && !rows.is_snapshot_due {
+            }
+            if !resumes && !situation.needs_conversion && !rows.is_snapshot_due {
                 steps.extend(owner::plan_owner_step(
                     owner,
                     facts,

@@ -157,6 +157,7 @@ impl SnapshotTables {
             .iter()
             .map(|(table, _)| table.name().to_string());
         ledger.change(|record| record.on_snapshot(rows, tables.collect()));
+        ledger.wait_until_stored().await;
         Ok(())
     }
 
@@ -217,8 +218,6 @@ pub(super) async fn send(
         }
 
         let mut snapshot = SnapshotTables::open(source, Some(position), backfill, planner).await?;
-        snapshot.wait_for_commits().await?;
-        snapshot.ensure_ordered(planner, pause).await?;
         let total = snapshot.count().await?;
 
         // A backfill's gap is audited for deleted rows.
@@ -227,6 +226,9 @@ pub(super) async fn send(
                 .note_owed_rows(count, source, planner, ledger)
                 .await?;
         }
+
+        snapshot.wait_for_commits().await?;
+        snapshot.ensure_ordered(planner, pause).await?;
         Ok::<_, Failure>((snapshot, total))
     });
     let (snapshot, total) = tokio::select! {

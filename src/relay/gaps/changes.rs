@@ -120,7 +120,8 @@ impl ChangeLedger {
         self.wait_until_stored().await;
     }
 
-    async fn wait_until_stored(&self) {
+    /// Gives the read loop or the snapshot some time to store the changes so far.
+    pub(in crate::relay) async fn wait_until_stored(&self) {
         let wait = self.wait_for(|state| !state.is_about_to_be_stored());
         let _ = timeout(STORE_TIMEOUT, wait).await;
     }
