@@ -8,7 +8,7 @@ use super::findings::{self, AwaitedTable, Checklist, SlotUse};
 use super::former_publication::FormerPublication;
 use super::former_slots::FormerSlots;
 use super::plan::{Outcome, Refusal, Step, Trial};
-use super::situation::{Answers, History, Reader, Record, Situation, Slot, Slots};
+use super::situation::{Answers, Fitness, History, Reader, Record, Situation, Slot, Slots};
 use super::slot_guard::{belongs_to_another, check_slot_owner, find_slot_owner};
 use super::unread_slot::{
     OlderRowsVerdict, find_readable_start, is_slot_unread, unreadable_changes_finding,
@@ -131,7 +131,7 @@ impl Survey {
             is_exactly_once: Guarantee::for_wal(config).is_some(),
         };
 
-        Self {
+        let mut survey = Self {
             situation,
             store: store.clone(),
             facts,
@@ -147,7 +147,11 @@ impl Survey {
             of_trials: Vec::new(),
             older_rows_finding: None,
             unknown: Vec::new(),
+        };
+        if survey.is_certain_first_start() && !config.guesses.is_empty() {
+            survey.situation.checklist = Fitness::Unmet;
         }
+        survey
     }
 
     pub(crate) fn config(&self) -> &PostgresSettings {
