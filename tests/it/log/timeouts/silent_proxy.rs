@@ -4,8 +4,7 @@
 //! The cases mostly wait for timeouts, so those of one test run side by side.
 
 use std::collections::BTreeMap;
-
-use futures_util::{StreamExt, stream};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::support::database::{TestDatabase, execute};
 use crate::support::outboxd::{Outboxd, Setup};
@@ -292,11 +291,25 @@ async fn silence_each_statement(phase: Phase, loss: Loss) {
 
     let postgres = &start_postgres();
     let statements = list_statements(postgres, phase).await;
-    let trials = stream::iter(&statements)
-        .map(|(shape, earlier)| Box::pin(try_silence(postgres, phase, loss, shape, *earlier)));
-    let outcomes: Vec<bool> = trials.buffer_unordered(PARALLEL_TRIALS).collect().await;
 
-    let silenced = outcomes.into_iter().filter(|has_come| *has_come).count();
+    // Trials need threads of their own, because dropping a database blocks until all logins have ended.
+    let runtime = tokio::runtime::Handle::current();
+    let next = AtomicUsize::new(0);
+    let silenced = AtomicUsize::new(0);
+    let run_trials = || {
+        while let Some((shape, earlier)) = statements.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let trial = Box::pin(try_silence(postgres, phase, loss, shape, *earlier));
+            let has_come = runtime.block_on(trial);
+            silenced.fetch_add(usize::from(has_come), Ordering::Relaxed);
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..PARALLEL_TRIALS {
+            scope.spawn(run_trials);
+        }
+    });
+
+    let silenced = silenced.load(Ordering::Relaxed);
     println!(
         "{silenced} of {} statements were silenced",
         statements.len()
