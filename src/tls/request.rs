@@ -177,27 +177,34 @@ impl TlsRequest {
         Ok((request, others.join("&")))
     }
 
-    /// Reads libpq's environment variables. They may be meant for another program, so they can only
-    /// add protection.
+    /// Fills in what this request leaves out from libpq's environment variables. They may be meant
+    /// for another program, so they neither lower the protection nor overrule a mode without TLS.
     ///
     /// # Errors
     /// Fails if a variable cannot be honoured.
-    pub(crate) fn from_postgres_variables(
+    pub(crate) fn with_postgres_variables(
+        self,
         read: impl Fn(&str) -> Option<String>,
     ) -> Result<Self, UnsupportedTls> {
-        let mut request = Self::default();
+        if self.has_explicit_mode() && !self.is_encrypted() {
+            return Ok(self);
+        }
+
+        let mut variables = Self::default();
         for variable in POSTGRES_VARIABLES {
             let value = read(variable).unwrap_or_default();
-            request
+            variables
                 .add(variable.trim_start_matches("PG"), &value)
                 .map_err(|_| UnsupportedTls(variable.to_owned()))?;
         }
-
-        if request.is_encrypted() {
-            Ok(request)
-        } else {
-            Ok(Self::default())
+        if !variables.is_encrypted() {
+            return Ok(self);
         }
+
+        if variables.stated.is_some() {
+            variables.stated = variables.stated.max(self.mode());
+        }
+        Ok(self.or(variables))
     }
 
     /// Adds a setting, which need not be about TLS.

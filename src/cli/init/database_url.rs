@@ -74,8 +74,8 @@ impl DatabaseUrl {
     /// Fills in the TLS settings that the URL leaves to libpq's variables.
     pub(super) fn with_tls_variables(mut self) -> Result<Self, DatabaseUrlError> {
         if self.dialect == SqlFlavour::Postgres {
-            let variables = TlsRequest::from_postgres_variables(|name| std::env::var(name).ok())?;
-            self.tls = self.tls.or(variables);
+            let read = |name: &str| std::env::var(name).ok();
+            self.tls = self.tls.with_postgres_variables(read)?;
         }
         Ok(self)
     }

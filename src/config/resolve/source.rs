@@ -241,24 +241,21 @@ pub(super) fn tls_request(
     Some(request.or(aliases))
 }
 
-/// Reads libpq's variables for TLS.
-fn tls_variables(reader: &mut ConfigReader<'_>) -> Option<TlsRequest> {
-    let read = |name: &str| reader.variable(name).map(str::to_owned);
-    let mut variables = match TlsRequest::from_postgres_variables(read) {
-        Ok(variables) => variables,
-        Err(error) => {
-            let fix = "correct or unset that environment variable";
-            reader.problem(DatabaseTlsOptions::POSTGRES.mode, error.to_string(), fix);
-            return None;
-        }
+/// Adds libpq's variables for TLS to a request.
+fn with_tls_variables(reader: &mut ConfigReader<'_>, request: TlsRequest) -> Option<TlsRequest> {
+    // The worker's identity is not for a server that a registration chooses.
+    let is_redirected = redirecting_key(reader.raw(), "database.sslkey").is_some();
+    let read = |name: &str| match name {
+        "PGSSLCERT" | "PGSSLKEY" if is_redirected => None,
+        _ => reader.variable(name).map(str::to_owned),
     };
 
-    // The worker's identity is not for a server that a registration chooses.
-    if redirecting_key(reader.raw(), "database.sslkey").is_some() {
-        variables.certificate = None;
-        variables.key = None;
+    let outcome = request.with_postgres_variables(read);
+    if let Err(error) = &outcome {
+        let fix = "correct or unset that environment variable";
+        reader.problem(DatabaseTlsOptions::POSTGRES.mode, error.to_string(), fix);
     }
-    Some(variables)
+    outcome.ok()
 }
 
 /// Resolves TLS with libpq semantics (PostgreSQL documentation, libpq, "Parameter Key Words").
@@ -266,9 +263,8 @@ fn tls(reader: &mut ConfigReader<'_>) -> Option<TlsOptions> {
     const MODE: &str = "database.sslmode";
     const ROOT_CERT: &str = "database.sslrootcert";
     let request = tls_request(reader, &DatabaseTlsOptions::POSTGRES);
-    let variables = tls_variables(reader);
     socket_factory(reader)?;
-    let request = request?.or(variables?);
+    let request = with_tls_variables(reader, request?)?;
     let client = client_certificate(reader, &request)?;
 
     let authorities = reader.text(ROOT_CERT).or(request.authority.as_deref());

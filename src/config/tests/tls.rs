@@ -51,6 +51,15 @@ fn alias_raises_the_mode_and_never_lowers_it() {
 }
 
 #[test]
+fn variables_for_psql_do_not_stop_a_connector_without_tls() {
+    for (variable, value) in [("PGSSLROOTCERT", "system"), ("PGSSLCERT", "client.pem")] {
+        let fixture = ConfigFixture::minimal(&[("database.sslmode", "disable")]);
+        let config = fixture.variable(variable, value).config();
+        assert_eq!(config.source.tls.mode, SslMode::Disable, "{variable}");
+    }
+}
+
+#[test]
 fn alias_is_explained_as_honoured_and_names_the_option() {
     for (source, key, option) in [
         (

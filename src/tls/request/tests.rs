@@ -65,9 +65,17 @@ fn variables_fill_in_what_is_left_out_and_weaken_nothing() {
         ("", "PGREQUIRESSL", "1", Some(Required)),
         ("sslmode=disable", "PGSSLMODE", "require", Some(Disabled)),
         ("sslrootcert=ca", "PGSSLMODE", "disable", Some(VerifyCa)),
+        ("ssl=true", "PGSSLMODE", "require", Some(VerifyIdentity)),
+        (
+            "sslrootcert=system",
+            "PGSSLMODE",
+            "require",
+            Some(VerifyIdentity),
+        ),
+        ("sslmode=disable", "PGREQUIRESSL", "1", Some(Disabled)),
     ] {
         let read = |name: &str| (name == variable).then(|| value.to_owned());
-        let variables = TlsRequest::from_postgres_variables(read).unwrap();
-        assert_eq!(parse(query).or(variables).mode(), expected, "{variable}");
+        let request = parse(query).with_postgres_variables(read).unwrap();
+        assert_eq!(request.mode(), expected, "{query} {variable}");
     }
 }

@@ -110,12 +110,9 @@ fn split_tls_request(url: &str) -> Result<(String, TlsRequest), UnsupportedTls> 
     let (address, query) = location.split_once('?').unwrap_or((location, ""));
 
     let (request, others) = TlsRequest::from_query(query)?;
-    let variables = TlsRequest::from_postgres_variables(|name| std::env::var(name).ok())?;
+    let request = request.with_postgres_variables(|name| std::env::var(name).ok())?;
     let separator = if others.is_empty() { "" } else { "?" };
-    Ok((
-        format!("{login}{address}{separator}{others}"),
-        request.or(variables),
-    ))
+    Ok((format!("{login}{address}{separator}{others}"), request))
 }
 
 /// Returns the password's SCRAM verifier as an SQL literal. This keeps the cleartext password out
