@@ -248,6 +248,12 @@ impl TlsRequest {
         }
     }
 
+    /// Adds what was asked for under other names. Their mode can only raise this one.
+    pub(crate) fn with_aliases(mut self, aliases: Self) -> Self {
+        self.stated = self.stated.max(aliases.stated);
+        self.or(aliases)
+    }
+
     /// Returns whether the user has chosen a mode, and so accepts what it leaves unprotected.
     pub(crate) fn has_explicit_mode(&self) -> bool {
         self.stated.is_some() || self.is_non_validating

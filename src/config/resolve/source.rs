@@ -202,10 +202,12 @@ fn tokens(
     tokens::provider(reader, &login)
 }
 
-/// Collects what all keys say about TLS to the database, whose own options are `own`.
+/// Collects what all keys say about TLS to the database, whose own options are `own`. The
+/// settings of its URL fill in what those leave out.
 pub(super) fn tls_request(
     reader: &mut ConfigReader<'_>,
     own: &DatabaseTlsOptions,
+    url: TlsRequest,
 ) -> Option<TlsRequest> {
     let modes = own.modes.iter().map(|(name, mode)| (*name, Ok(*mode)));
     reader.choice(own.mode, &Vec::from_iter(modes))?;
@@ -229,8 +231,8 @@ pub(super) fn tls_request(
                 reader.problem(key, message, format!("use {option}"));
                 return None;
             }
-            Some(_) if names_file => aliases.add(found.name, found.value),
-            _ => request.add(found.name, found.value),
+            Some(_) => aliases.add(found.name, found.value),
+            None => request.add(found.name, found.value),
         };
         if let Err(error) = outcome {
             let fix = format!("remove this option, and use {}", own.mode);
@@ -238,7 +240,7 @@ pub(super) fn tls_request(
             return None;
         }
     }
-    Some(request.or(aliases))
+    Some(request.or(url).with_aliases(aliases))
 }
 
 /// Adds libpq's variables for TLS to a request.
@@ -262,7 +264,7 @@ fn with_tls_variables(reader: &mut ConfigReader<'_>, request: TlsRequest) -> Opt
 fn tls(reader: &mut ConfigReader<'_>) -> Option<TlsOptions> {
     const MODE: &str = "database.sslmode";
     const ROOT_CERT: &str = "database.sslrootcert";
-    let request = tls_request(reader, &DatabaseTlsOptions::POSTGRES);
+    let request = tls_request(reader, &DatabaseTlsOptions::POSTGRES, TlsRequest::default());
     socket_factory(reader)?;
     let request = with_tls_variables(reader, request?)?;
     let client = client_certificate(reader, &request)?;

@@ -242,6 +242,16 @@ fn mariadb_can_be_polled_through_a_url() {
 }
 
 #[test]
+fn another_drivers_mode_does_not_lower_that_of_the_url() {
+    let fixture = binlog(&[
+        (URL, "mysql://db/shop?sslMode=VERIFY_IDENTITY"),
+        ("driver.sslMode", "REQUIRED"),
+    ]);
+    let options = into_mysql(fixture.load().unwrap().config).source.options;
+    assert_eq!(options.tls.mode, TlsMode::VerifyIdentity);
+}
+
+#[test]
 fn invalid_url_is_refused_without_showing_it() {
     for url in [
         "postgres://relay:hunter2@db/shop",

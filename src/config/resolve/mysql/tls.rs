@@ -13,7 +13,7 @@ const KEY_STORE: &str = DatabaseTlsOptions::MYSQL.certificate;
 
 /// Resolves the mode and reads the stores that it needs. The URL fills in what the options leave out.
 pub(super) fn options(reader: &mut ConfigReader<'_>, url: TlsRequest) -> Option<MySqlTlsOptions> {
-    let request = tls_request(reader, &DatabaseTlsOptions::MYSQL)?.or(url);
+    let request = tls_request(reader, &DatabaseTlsOptions::MYSQL, url)?;
     let mode = request.mode().unwrap_or_default();
 
     let path = reader.text(TRUST_STORE).or(request.authority.as_deref());
