@@ -59,10 +59,7 @@ impl AmqpUrl {
 
     /// Returns whether a URL's query asks for TLS or for verification.
     pub(crate) fn asks_for_tls(query: &str) -> bool {
-        match TlsRequest::from_query(query) {
-            Ok((request, others)) => request.is_encrypted() || others.contains("verify_peer"),
-            Err(_) => true,
-        }
+        TlsRequest::is_wanted_by(query) || query.contains("verify_peer")
     }
 }
 

@@ -177,6 +177,14 @@ impl TlsRequest {
         Ok((request, others.join("&")))
     }
 
+    /// Returns whether the query of a URL asks for TLS, even in a way that cannot be honoured.
+    pub(crate) fn is_wanted_by(query: &str) -> bool {
+        match Self::from_query(query) {
+            Ok((request, _)) => request.is_encrypted(),
+            Err(_) => true,
+        }
+    }
+
     /// Fills in what this request leaves out from libpq's environment variables. They may be meant
     /// for another program, so they neither lower the protection nor overrule a mode without TLS.
     ///

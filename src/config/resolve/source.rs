@@ -32,10 +32,7 @@ struct PostgresConnectionSettings {
 fn login(reader: &mut ConfigReader<'_>) -> Option<PostgresConnectionSettings> {
     let servers = servers(reader);
     let user = reader.required("database.user", "specify a role with REPLICATION");
-    let database = reader.required(
-        "database.dbname",
-        "specify the database that contains the outbox",
-    );
+    let database = database_name(reader);
     let tokens = tokens(reader, servers.as_ref(), user);
     let tls = tls(reader);
     Some(PostgresConnectionSettings {
@@ -45,9 +42,25 @@ fn login(reader: &mut ConfigReader<'_>) -> Option<PostgresConnectionSettings> {
             .untrimmed("database.password")
             .map(SecretString::from),
         tokens: tokens?,
-        database: database?.to_owned(),
+        database: database?,
         tls: tls?,
     })
+}
+
+/// Resolves the database's name. Debezium appends it to a JDBC URL, where it can have parameters.
+fn database_name(reader: &mut ConfigReader<'_>) -> Option<String> {
+    const KEY: &str = "database.dbname";
+    let name = reader.required(KEY, "specify the database that contains the outbox")?;
+
+    if let Some((_, query)) = name.split_once('?')
+        && TlsRequest::is_wanted_by(query)
+    {
+        let message = "the name has URL parameters that ask for TLS";
+        let fix = "remove them, and use database.sslmode and database.sslrootcert";
+        reader.problem(KEY, message, fix);
+        return None;
+    }
+    Some(name.to_owned())
 }
 
 /// Resolves the source options. `has_messages` enables reading logical decoding messages.
