@@ -277,9 +277,12 @@ async fn token_or_cleartext_password_needs_a_mode_or_a_verified_or_local_server(
     };
 
     let cleartext = "database.user=clear,database.password=clear";
-    let token = "outboxd.database.login=command,outboxd.database.login.command=echo postgres";
-    // SCRAM reveals no password.
+    let command = "outboxd.database.login=command,outboxd.database.login.command=echo";
+    let token = format!("database.user=clear,{command} clear");
+    let token = token.as_str();
+    // SCRAM reveals neither.
     check("", "other-ca.pem").assert_exit(0, &[]);
+    check(&format!("{command} postgres"), "other-ca.pem").assert_exit(0, &[]);
     for login in [cleartext, token] {
         check(login, "other-ca.pem").assert_exit(3, &["was not sent", "database.sslrootcert"]);
         check(login, "ca.pem").assert_exit(3, &["was not sent", "does not match"]);

@@ -16,7 +16,7 @@ use crate::source::postgres::connect::frame::Inbound;
 use crate::source::postgres::connect::server_list::Server;
 use crate::source::postgres::connect::socket::{Socket, TlsPolicy};
 use crate::source::postgres::connect::tls::{self, Tls};
-use crate::source::postgres::{APPLICATION_NAME, Password, SourceError, SourceOptions, SslMode};
+use crate::source::postgres::{APPLICATION_NAME, SourceError, SourceOptions, SslMode};
 
 const LOGIN_OPERATION: &str = "logging in";
 /// Time allowed for the server to close the connection after a readiness probe.
@@ -186,9 +186,6 @@ impl<'o> Handshake<'o> {
     }
 
     async fn run(&mut self, kind: SessionKind) -> Result<(), SourceError> {
-        if matches!(self.options.password, Some(Password::Token(_))) {
-            self.require_proof("would get an access token")?;
-        }
         self.send_startup(kind).await?;
         self.authenticate().await?;
         self.connection.wait_until_ready(LOGIN_OPERATION).await
@@ -253,7 +250,7 @@ impl<'o> Handshake<'o> {
                     self.send_password(hash.expose_secret()).await?;
                 }
                 (Message::AuthenticationCleartextPassword, None) if self.is_encrypted => {
-                    self.require_proof("asks for a cleartext password")?;
+                    self.require_proof()?;
                     let password = self.password().await?;
                     self.send_password(password.expose_secret()).await?;
                 }
@@ -280,7 +277,7 @@ impl<'o> Handshake<'o> {
     }
 
     /// Fails unless the server may get a secret with which an impostor could log in.
-    fn require_proof(&self, occasion: &str) -> Result<(), SourceError> {
+    fn require_proof(&self) -> Result<(), SourceError> {
         let server = self.server;
         if !tls::needs_proof_for_secret(&self.options.tls, server.address.ip()) {
             return Ok(());
@@ -288,8 +285,9 @@ impl<'o> Handshake<'o> {
 
         tls::verify_with_system_roots(&self.chain, &server.name).map_err(|reason| {
             SourceError::Login(format!(
-                "the server at {server} {occasion}, which was not sent because the server is not verified: \
-                 {reason}. If the network is trusted, set database.sslmode=require instead"
+                "the server at {server} asks for the password or token in cleartext, which was not sent \
+                 because the server is not verified: {reason}. If the network is trusted, set \
+                 database.sslmode=require instead"
             ))
         })
     }
