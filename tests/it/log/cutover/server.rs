@@ -116,6 +116,8 @@ async fn table_is_not_resent_after_a_failover() {
     let mut database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
     let offsets = scratch_dir("server").join("offsets.dat");
     let file = write_file(&database, &offsets);
+    let text = std::fs::read_to_string(&file).expect("read the file");
+    std::fs::write(&file, text.replace("mode=no_data", "mode=initial")).expect("write the file");
     let mut setup = Setup::new(&database);
     setup.file = Some(file.clone());
     let first = database.insert_unchecked_event("CLM-1", "{}").await;
