@@ -238,7 +238,7 @@ impl EventTranslator {
         })
     }
 
-    /// Returns the reason why no message can be sent as it is, if the connector would do that.
+    /// Returns the reason why a sample message cannot be sent as it is, if the connector would do that.
     pub(crate) fn message_rejection(&self) -> Option<&str> {
         self.unrouted_messages.as_ref()?.rejection.as_deref()
     }

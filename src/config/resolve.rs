@@ -164,7 +164,7 @@ pub(super) fn resolve(
     let changed_deletes = replaced_version::ask(reader, tables, &changes);
     let mut guesses = reader.take_guesses();
     guesses.retain(|_| !super::own_mapping::is_own_mapping(reader));
-    source.add_messages(reader)?;
+    source.add_messages(reader, convert.as_ref())?;
     source.set_router_columns(reader, &router);
     let map = match fixed_topic {
         Some(topic) => Some(TopicMap::to_one(topic)),

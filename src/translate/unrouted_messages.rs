@@ -1,11 +1,4 @@
 //! Takes the logical decoding messages that no transform decodes through the chain.
-//!
-//! Any client of the database can write a message, so a connector also receives those of other
-//! tools. If its transforms or converters can take no message at all, as when one needs a column,
-//! stopping at one would gain nothing. Such a connector passes over them, unless it lists their
-//! prefixes.
-
-use std::sync::Once;
 
 use super::TranslatorConfig;
 use super::avro::AvroSerializers;
@@ -25,9 +18,8 @@ pub(super) struct UnroutedMessages {
     filter: NameFilter,
     format: MessageFormat,
     pipeline: Pipeline,
-    /// The reason why no message can become a record.
+    /// The reason why a sample cannot become a record, which `check` reports.
     pub(super) rejection: Option<String>,
-    rejection_warning: Once,
 }
 
 impl UnroutedMessages {
@@ -43,7 +35,6 @@ impl UnroutedMessages {
             format: MessageFormat::new(&config.topic_prefix, &config.changes, &converters),
             pipeline: Pipeline::new(TransformChain::clone(&config.chain), &converters),
             rejection: None,
-            rejection_warning: Once::new(),
         };
         messages.rejection = messages.try_sample(config);
         Some(messages)
@@ -64,22 +55,7 @@ impl UnroutedMessages {
 
     /// Returns whether messages with this prefix are events.
     pub(super) fn accepts_prefix(&self, prefix: &str) -> Result<bool, MatchError> {
-        let is_included = self.filter.includes(prefix)?;
-        let is_listed = matches!(self.filter, NameFilter::Include(_));
-
-        if let Some(reason) = &self.rejection
-            && is_included
-            && !is_listed
-        {
-            self.rejection_warning.call_once(|| {
-                tracing::warn!(
-                    "Logical decoding messages, such as one with the prefix {prefix:?}, are not sent, because \
-                     this connector cannot make a record of any: {reason}. Run `outboxd check FILE` for the fix."
-                );
-            });
-            return Ok(false);
-        }
-        Ok(is_included)
+        self.filter.includes(prefix)
     }
 
     /// Encodes a message's record. Returns `None` if a transform drops it.
@@ -95,7 +71,14 @@ impl UnroutedMessages {
             .record(message.prefix, message.content, position, origin);
         encoder.state.selected_headers.clear();
 
-        self.convert(record, &mut encoder.state.avro, encoder.arena)
+        let result = self.convert(record, &mut encoder.state.avro, encoder.arena);
+        result.map_err(|failure| match failure {
+            // Any client of the database can write a message, so it may be another tool's.
+            TranslationFailure::Transform(reason) => TranslationFailure::Transform(format!(
+                "{reason}; if no consumer needs such messages, list their prefix in message.prefix.exclude.list"
+            )),
+            failure => failure,
+        })
     }
 
     fn convert(

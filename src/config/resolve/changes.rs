@@ -6,7 +6,7 @@ use crate::config::debezium_version;
 use crate::config::origin::Layer;
 use crate::config::raw::effect::avro_vendor;
 use crate::config::transforms::Transforms;
-use crate::convert::FieldNames;
+use crate::convert::{self, FieldNames, Kind, Schema};
 use crate::model::name_adjustment::NameAdjustments;
 use crate::model::{ChangeOptions, DebeziumVersion, KeyColumns, NameFilter, Operations};
 use crate::source::postgres::SourceOptions;
@@ -70,8 +70,13 @@ pub(super) fn options(reader: &mut ConfigReader<'_>) -> Option<ChangeOptions> {
 pub(super) fn add_messages(
     reader: &mut ConfigReader<'_>,
     source: &mut SourceOptions,
+    converters: Option<&convert::Options>,
 ) -> Option<()> {
-    let sends_changes = source.tables.has_unrouted() && source.tables.has_include_list();
+    // Beside the router, a pattern may match only outboxes. It must, if no change event can be converted.
+    let tables = &source.tables;
+    let sends_changes = tables.has_unrouted()
+        && tables.has_include_list()
+        && (tables.names_unrouted() || converters.is_some_and(accepts_structures));
     if !sends_changes || source.messages.is_some() {
         return Some(());
     }
@@ -81,6 +86,11 @@ pub(super) fn add_messages(
         matches!(&filter, NameFilter::Exclude(list) if list.texts().any(|text| text == ".*"));
     source.messages = (!excludes_all).then_some(filter);
     Some(())
+}
+
+fn accepts_structures(converters: &convert::Options) -> bool {
+    let structure = Schema::required(Kind::Struct([].into()));
+    converters.key.check(&structure).is_ok() && converters.value.check(&structure).is_ok()
 }
 
 pub(super) fn is_skipped(reader: &ConfigReader<'_>, operation: &str) -> bool {

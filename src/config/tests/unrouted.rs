@@ -383,3 +383,28 @@ fn messages_are_read_by_default_without_changing_the_identity() {
     assert!(excluded.source.messages.is_none());
     assert_eq!(default.identity(), excluded.identity());
 }
+
+#[test]
+fn router_with_a_pattern_reads_messages_only_if_it_can_send_change_events() {
+    for (converter, reads_messages) in [
+        ("org.apache.kafka.connect.json.JsonConverter", true),
+        (
+            "org.apache.kafka.connect.converters.ByteArrayConverter",
+            false,
+        ),
+    ] {
+        let fixture = ConfigFixture::minimal(&[
+            ("table.include.list", "public.o.*"),
+            ("predicates", "outbox"),
+            (
+                "predicates.outbox.type",
+                "org.apache.kafka.connect.transforms.predicates.TopicNameMatches",
+            ),
+            ("predicates.outbox.pattern", ".*outbox"),
+            ("transforms.outbox.predicate", "outbox"),
+            ("value.converter", converter),
+        ]);
+        let config = fixture.config_ignoring_warnings();
+        assert_eq!(config.source.messages.is_some(), reads_messages);
+    }
+}

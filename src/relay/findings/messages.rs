@@ -38,7 +38,9 @@ fn check_translation(config: &PostgresSettings) -> Option<Finding> {
 
     let topic = TransformChain::message_topic(&config.topic_prefix);
     Some(Finding::error(
-        format!("Logical decoding messages cannot be sent: {reason}."),
+        format!(
+            "Logical decoding messages cannot be sent, so the first would be a poison event: {reason}."
+        ),
         advice(format!(
             "use converters that accept a structure, and give each transform that needs a column a predicate \
              that excludes topic {topic}"

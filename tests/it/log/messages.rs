@@ -297,7 +297,7 @@ async fn unusable_message_topic_fails_check_only_if_prefixes_are_listed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn transforms_that_need_a_column_do_not_stop_at_unlisted_messages() {
+async fn message_that_a_transform_rejects_waits_until_its_prefix_is_excluded() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let mut setup = change_event_setup(&database);
     for (key, value) in [
@@ -322,6 +322,13 @@ async fn transforms_that_need_a_column_do_not_stop_at_unlisted_messages() {
     let mut outboxd = setup.start().await;
     database.execute(&emit_sql(true, "other", "claim", 1)).await;
     database.insert_unchecked_event("CLM-1", "{}").await;
+    outboxd
+        .wait_for_problem("event_rejected", "message.prefix.exclude.list")
+        .await;
+    outboxd.stop().await;
+
+    setup.set("message.prefix.exclude.list", "other");
+    let mut outboxd = setup.start().await;
     database.wait_for_confirmed_lsn().await;
 
     let table_topic = format!("{}.public.outbox", database.name);
