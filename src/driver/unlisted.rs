@@ -23,7 +23,7 @@ use crate::model::{Cause, ErrorClass, MAX_LISTED_NAMES, TableName, advice, list_
 use crate::panics::describe_task_error;
 use crate::source::DatabaseError;
 use crate::source::advisory::unchecked;
-use crate::source::table::directory::{DirectorySource, TableActivity};
+use crate::source::table::directory::{DirectoryEntry, DirectorySource, TableActivity};
 use search::Resemblance;
 
 const SUBJECT: &str = "whether unlisted tables have events";
@@ -76,13 +76,11 @@ pub(crate) async fn check_unlisted_tables(config: &Connector) -> UnlistedReport 
     }
 }
 
-/// Returns `None` without an include list, because a table is then left out only on purpose.
+/// Returns `None` if nothing lists the tables, because one is then left out only on purpose.
 fn searchable_source(config: &Connector) -> Option<&dyn DirectorySource> {
     let source = config.directory()?;
-    source
-        .table_selection()
-        .has_include_list()
-        .then_some(source)
+    let has_list = source.table_selection().has_include_list() || source.is_listed_by_publication();
+    has_list.then_some(source)
 }
 
 /// Searches in a session of its own, so that neither a lock nor a large catalog delays delivery.
@@ -96,7 +94,16 @@ async fn query_tables(source: &dyn DirectorySource) -> Result<Vec<UnlistedTable>
     let entries = directory.list_entries().await?;
 
     let selection = source.table_selection().clone();
-    let search = spawn_blocking(move || search::find_resembling_tables(&selection, &entries));
+    let is_child = |entry: &DirectoryEntry| entry.parent.is_some() && !entry.is_partition;
+    let search = if selection.has_include_list() {
+        spawn_blocking(move || search::find_resembling_tables(&selection, &entries))
+    } else if entries.iter().any(is_child) {
+        let outboxes = source.list_published_outboxes().await?;
+        spawn_blocking(move || search::find_unpublished_children(&selection, &entries, &outboxes))
+    } else {
+        return Ok(Vec::new());
+    };
+
     let found = match search.await {
         Ok(result) => result.map_err(|error| error.to_string()),
         Err(error) => Err(describe_task_error(error)),
@@ -162,8 +169,11 @@ fn to_finding(
         Evidence::Rows => "It has had rows, which are not sent",
         Evidence::NoRows => "Its rows will not be sent",
     };
-    let message =
-        format!("{subject} is not in table.include.list, but {resemblance}. {consequence}.");
+    let list = match resemblance {
+        Resemblance::UnpublishedChildOf(_) => "the publication",
+        _ => "table.include.list",
+    };
+    let message = format!("{subject} is not in {list}, but {resemblance}. {consequence}.");
 
     let setting = if names.len() <= MAX_LISTED_NAMES {
         let patterns = Vec::from_iter(names.iter().map(|name| name.to_pattern()));
@@ -172,7 +182,7 @@ fn to_finding(
         "outboxd.tables.ignored to a pattern that matches them".to_owned()
     };
     let fix = format!(
-        "if these rows are events of this connector, list the table in table.include.list; otherwise set {setting}"
+        "if these rows are events of this connector, add the table to {list}; otherwise set {setting}"
     );
 
     Some(Finding {

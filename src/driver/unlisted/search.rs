@@ -12,6 +12,8 @@ use crate::source::table::directory::DirectoryEntry;
 pub(super) enum Resemblance {
     /// It inherits from this outbox, so the application sees its rows there.
     ChildOf(TableName),
+    /// It inherits from this outbox, but the publication that stands for the list lacks it.
+    UnpublishedChildOf(TableName),
     /// Its name is nearly this entry of `table.include.list`, which matches no table.
     NearUnmatchedEntry(String),
     /// Its name is nearly that of this outbox in the same schema.
@@ -21,7 +23,9 @@ pub(super) enum Resemblance {
 impl fmt::Display for Resemblance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::ChildOf(outbox) => write!(f, "inherits from table {outbox}"),
+            Self::ChildOf(outbox) | Self::UnpublishedChildOf(outbox) => {
+                write!(f, "inherits from table {outbox}")
+            }
             Self::NearUnmatchedEntry(entry) => {
                 write!(f, "has nearly the name '{entry}', which matches no table")
             }
@@ -70,6 +74,40 @@ pub(super) fn find_resembling_tables(
             None => names.find_near(table),
         };
         found.extend(resemblance.map(|resemblance| (table.clone(), resemblance)));
+    }
+    Ok(found)
+}
+
+/// Returns the tables that inherit from one of a publication's outboxes, and are neither in it nor ignored.
+///
+/// # Errors
+/// Fails if a pattern exceeds the backtracking limit.
+pub(super) fn find_unpublished_children(
+    selection: &TableSelection,
+    entries: &[DirectoryEntry],
+    outboxes: &[TableName],
+) -> Result<BTreeMap<TableName, Resemblance>, MatchError> {
+    let outboxes: HashSet<&TableName> = outboxes.iter().collect();
+    let family = Family::new(entries);
+
+    let mut found = BTreeMap::new();
+    for entry in entries {
+        let table = &entry.name;
+        if entry.is_partition || outboxes.contains(table) {
+            continue;
+        }
+
+        // A child has all of its parent's columns.
+        let mut ancestors = family.ancestors(table).into_iter();
+        if let Some(outbox) = ancestors.find(|ancestor| outboxes.contains(ancestor))
+            && !matches!(
+                selection.kind(table, |_| true)?,
+                TableKind::Foreign | TableKind::PassedOver(_)
+            )
+        {
+            let resemblance = Resemblance::UnpublishedChildOf(outbox.clone());
+            found.insert(table.clone(), resemblance);
+        }
     }
     Ok(found)
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::database::Database;
-use super::options::SourceOptions;
+use super::options::{PublicationAutocreate, SourceOptions};
 use super::pooler::Backend;
 use crate::model::{TableName, TableSelection};
 use crate::source::DatabaseError;
@@ -51,13 +51,29 @@ impl DirectorySource for SourceOptions {
         &self.tables
     }
 
-    async fn open_directory(&self) -> Result<Box<dyn TableDirectory>, DatabaseError> {
-        // The session holds no lock, so any pooler will do.
-        let database = Database::connect_with(self, Backend::AnyWithLeases).await?;
-        database.set_response_timeout(Some(2 * STATEMENT_TIMEOUT));
-        database.limit_statements(STATEMENT_TIMEOUT).await?;
-        Ok(Box::new(database))
+    fn is_listed_by_publication(&self) -> bool {
+        !self.tables.has_include_list() && self.autocreate != PublicationAutocreate::Filtered
     }
+
+    async fn list_published_outboxes(&self) -> Result<Vec<TableName>, DatabaseError> {
+        let database = connect(self).await?;
+        let facts = Box::pin(database.stream_facts_with_slot(self, None)).await?;
+
+        let names = facts.tables.iter().map(|outbox| outbox.table.name.clone());
+        Ok(names.collect())
+    }
+
+    async fn open_directory(&self) -> Result<Box<dyn TableDirectory>, DatabaseError> {
+        Ok(Box::new(connect(self).await?))
+    }
+}
+
+async fn connect(options: &SourceOptions) -> Result<Database, DatabaseError> {
+    // The session holds no lock, so any pooler will do.
+    let database = Database::connect_with(options, Backend::AnyWithLeases).await?;
+    database.set_response_timeout(Some(2 * STATEMENT_TIMEOUT));
+    database.limit_statements(STATEMENT_TIMEOUT).await?;
+    Ok(database)
 }
 
 #[async_trait]

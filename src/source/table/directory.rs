@@ -42,6 +42,16 @@ pub(crate) struct TableActivity {
 pub(crate) trait DirectorySource: Sync {
     fn table_selection(&self) -> &TableSelection;
 
+    /// Returns whether a publication that outboxd does not extend takes the place of `table.include.list`.
+    fn is_listed_by_publication(&self) -> bool {
+        false
+    }
+
+    /// Lists the outboxes in such a publication.
+    async fn list_published_outboxes(&self) -> Result<Vec<TableName>, DatabaseError> {
+        Ok(Vec::new())
+    }
+
     /// Opens a session that claims nothing.
     async fn open_directory(&self) -> Result<Box<dyn TableDirectory>, DatabaseError>;
 }

@@ -8,6 +8,8 @@ use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 use crate::support::{eventually, topic};
 
+const LIST: &str = "table.include.list";
+
 cells! {
     super::one_of_two_names_is_misspelt {
         wal: runs Wal::new(Publication::ForAllTables),
@@ -66,7 +68,19 @@ async fn assert_insert_pages_and_is_not_sent(mut deployment: Deployment, table: 
 async fn child_table_pages_for_the_wal_until_it_is_ignored() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let setup = Setup::new(&database);
-    child_table_pages_until_it_is_ignored(&database, setup).await;
+    child_table_pages_until_it_is_ignored(&database, setup, LIST).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn child_table_pages_without_a_list_until_it_is_ignored() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let publication = format!("CREATE PUBLICATION {} FOR TABLE outbox", database.name);
+    database.execute(&publication).await;
+
+    let mut setup = Setup::new(&database);
+    setup.connector.remove(LIST);
+    setup.connector.remove("publication.autocreate.mode");
+    child_table_pages_until_it_is_ignored(&database, setup, "the publication").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,11 +91,15 @@ async fn child_table_pages_for_polling_until_it_is_ignored() {
 
     let mut setup = Setup::new(&database);
     setup.use_polling();
-    child_table_pages_until_it_is_ignored(&database, setup).await;
+    child_table_pages_until_it_is_ignored(&database, setup, LIST).await;
 }
 
-async fn child_table_pages_until_it_is_ignored(database: &TestDatabase, mut setup: Setup) {
-    const CHILD: &str = "Table public.archive is not in table.include.list, but inherits from";
+async fn child_table_pages_until_it_is_ignored(
+    database: &TestDatabase,
+    mut setup: Setup,
+    list: &str,
+) {
+    let child = format!("Table public.archive is not in {list}, but inherits from");
     let insert_into_child = async || {
         // The server publishes a session's counts at once only when it ends.
         let session = database.open_session().await;
@@ -98,10 +116,10 @@ async fn child_table_pages_until_it_is_ignored(database: &TestDatabase, mut setu
         (database.query_text(sql).await? == "1").then_some(())
     })
     .await;
-    setup.run_command("check", &[]).assert_exit(0, &[CHILD]);
+    setup.run_command("check", &[]).assert_exit(0, &[&child]);
 
     let mut outboxd = setup.start().await;
-    outboxd.wait_for_problem("rows_unlisted", CHILD).await;
+    outboxd.wait_for_problem("rows_unlisted", &child).await;
     insert_into_child().await;
     outboxd
         .wait_for_problem("table_unlisted", "receives inserts")
