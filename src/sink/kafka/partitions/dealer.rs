@@ -142,8 +142,12 @@ impl Dealer {
         self.recent_records /= divisor;
     }
 
-    /// Returns the number of clients that the topic's part of the recent records justifies.
+    /// Returns the number of clients that the topic's part of the recent records justifies. It gets
+    /// the same part of the memory, so that the topics which are dealt first cannot take all of it.
     fn fair_clients(&self, topic: &TopicClients) -> usize {
-        CLIENT_FACTOR * self.extra_clients * topic.recent_records / self.recent_records.max(1)
+        let part_of = |whole: usize| whole * topic.recent_records / self.recent_records.max(1);
+        let useful = part_of(CLIENT_FACTOR * self.extra_clients).min(self.extra_clients);
+        let affordable = 1 + part_of(self.max_copy_bytes / topic.bytes_per_copy());
+        useful.min(affordable)
     }
 }

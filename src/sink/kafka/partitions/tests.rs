@@ -186,6 +186,19 @@ fn topic_gets_further_clients_only_while_its_copies_fit() {
 }
 
 #[test]
+fn topics_that_arrive_in_runs_share_the_memory_evenly() {
+    // This is the room that the default budget leaves with two brokers.
+    const BYTES: usize = 7 << 20;
+    for (count, expected) in [(12, 12), (24, 8)] {
+        let partitions = with_spread_topics(8, count, BYTES);
+        for topic in 0..8 {
+            let clients = deliver_round(&partitions, topic, count);
+            assert_eq!(count_distinct(clients), expected, "topic {topic}");
+        }
+    }
+}
+
+#[test]
 fn key_moves_to_an_added_partition_only_after_its_earlier_records() {
     let key = key_for(1, 3);
     let partitions = with_topic(2);
