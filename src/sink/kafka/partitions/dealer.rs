@@ -92,15 +92,18 @@ impl Dealer {
     /// Lets `client` have a copy of the topic, and returns `false` if it may not.
     fn add_holder(&mut self, topic: &mut TopicClients, client: usize) -> bool {
         if !topic.holders.is_empty() {
-            let bytes = self.copy_bytes + topic.bytes_per_copy();
-            if topic.holders.len() >= topic.max_holders || bytes > self.max_copy_bytes {
+            if topic.holders.len() >= topic.max_holders || !self.has_room_for(topic) {
                 return false;
             }
-            self.copy_bytes = bytes;
+            self.copy_bytes += topic.bytes_per_copy();
         }
 
         topic.holders.push(client);
         true
+    }
+
+    const fn has_room_for(&self, topic: &TopicClients) -> bool {
+        self.copy_bytes + topic.bytes_per_copy() <= self.max_copy_bytes
     }
 
     /// Deals a topic's partitions again, because clients have been added.
@@ -125,20 +128,21 @@ impl Dealer {
         };
 
         // Topics can have gained partitions.
-        self.copy_bytes = 0;
+        let mut copy_bytes = 0;
         for topic in topics {
-            self.copy_bytes += topic.further_copy_bytes();
+            copy_bytes += topic.further_copy_bytes();
 
             // A move costs each partition a round trip, and a copy's memory is never returned.
             let fair_clients = self.fair_clients(topic);
             let is_worthwhile = fair_clients >= 2 * topic.holders.len().max(1)
                 && topic.busy_partitions > topic.holders.len();
-            if is_worthwhile && fair_clients > topic.max_holders {
+            if is_worthwhile && fair_clients > topic.max_holders && self.has_room_for(topic) {
                 topic.max_holders = fair_clients;
                 topic.deal += 1;
             }
             topic.recent_records /= divisor;
         }
+        self.copy_bytes = copy_bytes;
         self.recent_records /= divisor;
     }
 

@@ -199,6 +199,43 @@ fn topics_that_arrive_in_runs_share_the_memory_evenly() {
 }
 
 #[test]
+fn busy_topic_is_not_held_up_if_it_cannot_get_another_client() {
+    // The first topic takes all the memory, and the second gets its one extra client.
+    let partitions = with_spread_topics(1, 24, 1 << 20);
+    for topic in [0, 1, 1] {
+        deliver_round(&partitions, topic, 24);
+    }
+
+    for number in (0..24).cycle().take(4096) {
+        assert!(partitions.admit("1", Some(number), None).is_some());
+    }
+}
+
+#[test]
+fn busy_partition_changes_its_client_only_with_nothing_in_flight() {
+    let partitions = with_spread_topics(120, 24, AMPLE_MEMORY);
+    let former = deliver_round(&partitions, 0, 24)[0];
+
+    // The topic's records flow until it is due more clients.
+    let mut in_flight = [0; 24];
+    for number in (0..24).cycle().take(4096) {
+        let Some(route) = partitions.admit("0", Some(number), None) else {
+            break;
+        };
+        assert_eq!(route.client, former);
+        in_flight[number.unsigned_abs() as usize] += 1;
+    }
+
+    for _ in 0..in_flight[0] {
+        assert_eq!(partitions.admit("0", Some(0), None), None);
+        partitions.on_delivered("0", 0);
+    }
+    let route = partitions.admit("0", Some(0), None).unwrap();
+    assert!(route.client != former && route.is_first);
+    assert_eq!(partitions.admit("0", Some(0), None), None);
+}
+
+#[test]
 fn key_moves_to_an_added_partition_only_after_its_earlier_records() {
     let key = key_for(1, 3);
     let partitions = with_topic(2);
