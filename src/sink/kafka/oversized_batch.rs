@@ -146,4 +146,12 @@ mod tests {
         let other = reinterpret(RDKafkaErrorCode::InvalidRecord, &[(0, 100); 3]);
         assert_eq!(other, BLAMED);
     }
+
+    #[test]
+    fn batch_above_the_segment_size_is_halved_unless_it_is_one_record() {
+        let code = RDKafkaErrorCode::MessageBatchTooLarge;
+        let batch = reinterpret(code, &[(0, 100); 3]);
+        assert_eq!(batch, (ErrorClass::Rewind, Some(150)));
+        assert_eq!(reinterpret(code, &[(0, 100)]), (ErrorClass::Poison, None));
+    }
 }
