@@ -143,5 +143,5 @@ async fn child_table_pages_until_it_is_ignored(
     setup.set("outboxd.tables.ignored", pattern.expect(&audit.stderr));
     setup.run_command("audit", &["--all"]).assert_exit(0, &[]);
     let check = setup.run_command("check", &[]);
-    assert!(!check.stdout.contains("archive"), "{check}");
+    assert!(!check.stdout.contains(&child), "{check}");
 }
