@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::retention::{Changes, find_doubt};
 use super::sample::restrict_to_limits;
@@ -62,7 +62,7 @@ impl<'g> Auditor<'g> {
 
 /// Audits a gap at once, within the limits of an automatic audit. Returns `None` if those audits are
 /// disabled, or if the destination cannot be read back.
-pub(super) async fn audit_briefly(
+pub(super) async fn audit_within_limits(
     config: &PostgresSettings,
     gap: &Gap,
 ) -> Result<Option<GapAudit>, Failure> {
@@ -78,13 +78,7 @@ pub(super) async fn audit_briefly(
         Auditor::Forecast(&no_stream),
         &mut ignore,
     ));
-    match timeout(BRIEF_AUDIT_TIMEOUT, audit).await {
-        Ok(result) => result.map(Some),
-        Err(_) => Err(Failure::NotYet(format!(
-            "the audit did not finish within {} s",
-            BRIEF_AUDIT_TIMEOUT.as_secs()
-        ))),
-    }
+    audit.await.map(Some)
 }
 
 impl GapAudit {

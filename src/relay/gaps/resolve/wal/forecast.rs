@@ -3,8 +3,9 @@
 //! A slot that was advanced after a kill looks like any kill. As in `run`, an audit decides such cases.
 
 use serde::Serialize;
+use tokio::time::timeout;
 
-use super::audit::{audit_briefly, was_read_by_debezium};
+use super::audit::{BRIEF_AUDIT_TIMEOUT, audit_within_limits, was_read_by_debezium};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, ErrorChain, GapPeriod, GapState, advice};
@@ -141,7 +142,13 @@ impl ExpectedGap {
     }
 
     async fn audit(config: &PostgresSettings, gap: &Gap) -> Option<Self> {
-        let result = match audit_briefly(config, gap).await {
+        let Ok(outcome) = timeout(BRIEF_AUDIT_TIMEOUT, audit_within_limits(config, gap)).await
+        else {
+            let seconds = BRIEF_AUDIT_TIMEOUT.as_secs();
+            let reason = format!("the audit did not finish within {seconds} s");
+            return Some(Self::new(gap, GapState::Checking, &reason));
+        };
+        let result = match outcome {
             Ok(Some(result)) => result,
             Ok(None) => {
                 return Some(Self::new(

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
-use super::audit::{BRIEF_AUDIT_TIMEOUT, audit_briefly};
+use super::audit::{BRIEF_AUDIT_TIMEOUT, audit_within_limits};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{TableName, advice, list_names};
@@ -101,10 +101,16 @@ async fn judge(
         topics: Topics::Unknown,
     };
     if stream.publication.is_some() {
-        match Box::pin(compare_topics(config, database)).await {
-            Ok(topics) => evidence.topics = topics,
-            Err(error) if error.class().is_transient() && evidence.can_act() => return Err(error),
-            Err(_) => {}
+        let comparison = Box::pin(compare_topics(config, database));
+        if evidence.can_act() {
+            // Large topics would miss a deadline at every attempt.
+            match comparison.await {
+                Ok(topics) => evidence.topics = topics,
+                Err(error) if error.class().is_transient() => return Err(error),
+                Err(_) => {}
+            }
+        } else if let Ok(Ok(topics)) = timeout(BRIEF_AUDIT_TIMEOUT, comparison).await {
+            evidence.topics = topics;
         }
     }
 
@@ -166,7 +172,7 @@ async fn compare_topics(config: &PostgresSettings, database: Database) -> Result
         ..Gap::default()
     };
     let _lock = AUDIT_LOCK.lock().await;
-    let Some(result) = audit_briefly(config, &snapshot_rows).await? else {
+    let Some(result) = audit_within_limits(config, &snapshot_rows).await? else {
         return Ok(Topics::Unknown);
     };
 
