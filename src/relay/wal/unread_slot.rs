@@ -15,13 +15,13 @@ use crate::source::postgres::{
 
 /// What becomes of the rows that precede such a slot, with the finding that says so.
 #[derive(Default)]
-pub(in crate::relay) struct OlderRowsVerdict {
+pub(crate) struct OlderRowsVerdict {
     pub(in crate::relay) rows: OlderRows,
     pub(in crate::relay) finding: Option<Finding>,
 }
 
 /// The function that reaches this verdict. It is passed in, because it audits the topics.
-pub(in crate::relay) type OlderRowsJudge =
+pub(crate) type OlderRowsJudge =
     fn(&Survey) -> BoxFuture<'static, Result<OlderRowsVerdict, Failure>>;
 
 /// Returns whether the slot exists, and the database has no trace of a reader. That alone is no proof,

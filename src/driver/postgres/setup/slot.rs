@@ -1,8 +1,8 @@
 //! Setup steps that create the replication slot.
 //!
-//! `run` takes no snapshot for a slot that `setup` has put on record, so slot creation is deferred to `run` if a
-//! snapshot has rows to send. If the tables are empty, the slot is created immediately so that it
-//! captures all subsequent events.
+//! `run` takes no snapshot for a slot that `setup` has put on record, so slot creation is deferred to
+//! `run` if a snapshot has rows to send. If the tables are empty, the slot is created immediately so that
+//! it captures all subsequent events.
 
 use postgres_protocol::escape::escape_literal;
 

@@ -28,8 +28,7 @@ mod sample;
 mod statistics;
 
 pub(crate) use forecast::{ExpectedGap, GapForecast};
-pub(in crate::relay) use older_rows::judge_older_rows;
-pub(crate) use older_rows::review_older_rows;
+pub(crate) use older_rows::{judge_older_rows, review_older_rows};
 
 use super::audit::{AuditAttempt, GapAudit};
 use super::list::GapList;

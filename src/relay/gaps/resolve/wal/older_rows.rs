@@ -61,7 +61,7 @@ pub(crate) async fn review_older_rows(survey: &mut Survey) {
 }
 
 /// Returns the verdict. It fails during an outage, because a stream would destroy the evidence.
-pub(in crate::relay) fn judge_older_rows(
+pub(crate) fn judge_older_rows(
     survey: &Survey,
 ) -> BoxFuture<'static, Result<OlderRowsVerdict, Failure>> {
     let config = survey.config().clone();

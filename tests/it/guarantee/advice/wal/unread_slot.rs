@@ -75,6 +75,9 @@ async fn reset_statistics_need_an_answer_which_is_stored() {
         (check.code == 3).then_some(())
     })
     .await;
+    let arguments = ["--lsn", "FFFF/0", "--id", "1", "--reason", "a test"];
+    let skip = deployment.relay.setup.run_command("skip", &arguments);
+    assert!(skip.code == 3 && skip.stderr.contains(OLDER_ROWS), "{skip}");
     let (code, log) = deployment.relay.setup.run_until_exit();
     assert!(code == 3 && log.contains(OLDER_ROWS), "{log}");
 
