@@ -5,6 +5,8 @@
 //! therefore starts again. Of the rows that were deleted meanwhile, the log supplies only the newer ones, and
 //! a gap covers the others.
 
+mod deletions;
+
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -15,12 +17,11 @@ use super::row_order;
 use super::ties::check_ties;
 use crate::clock;
 use crate::model::finding::{Finding, Severity};
-use crate::model::short_digest;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::Failure;
 use crate::relay::event::scan::{RowScan, ScanActivity, SnapshotSender};
 use crate::relay::gaps::changes::ChangeLedger;
-use crate::relay::gaps::ledger::{Gap, OwedRows};
+use crate::relay::gaps::ledger::Gap;
 use crate::relay::supervisor::RunContext;
 use crate::source::advisory::Advisory;
 use crate::source::changes::{ChangeContext, ChangeSource, SnapshotRows, SourcePosition};
@@ -120,8 +121,16 @@ impl SnapshotTables {
 
     /// Returns the number of rows, unless the server refuses to count them.
     pub(super) async fn count(&self) -> Result<Option<u64>, Failure> {
+        let outboxes = Vec::from_iter(self.outboxes.iter().map(|(table, rows)| (table, rows)));
+        self.count_rows(&outboxes).await
+    }
+
+    async fn count_rows(
+        &self,
+        outboxes: &[(&Table, &RowSelection)],
+    ) -> Result<Option<u64>, Failure> {
         let mut total = 0;
-        for (table, selection) in &self.outboxes {
+        for (table, selection) in outboxes {
             let count = self.rows.count(table, selection).await;
             match count.or_log("the number of existing rows")? {
                 Some(count) => total += count,
@@ -129,59 +138,6 @@ impl SnapshotTables {
             }
         }
         Ok(Some(total))
-    }
-
-    /// Records that there are `count` rows to send, which opens a gap if those of an earlier attempt are gone.
-    async fn note_owed_rows(
-        &self,
-        count: u64,
-        source: &dyn ChangeSource,
-        planner: &mut ChangePlanner<'_>,
-        ledger: &ChangeLedger,
-    ) -> Result<(), Failure> {
-        let first = self.outboxes.first();
-        let conditions = first.map(|(_, selection)| selection.conditions.as_slice());
-        let rows = OwedRows {
-            settings: OwedRows::hash_settings(
-                planner.settings,
-                source.origin().tables,
-                conditions.unwrap_or_default(),
-            ),
-            count,
-            next_xid: None,
-            oldest_id: self.hash_oldest_id(planner).await?,
-        };
-
-        let tables = self
-            .outboxes
-            .iter()
-            .map(|(table, _)| table.name().to_string());
-        ledger.change(|record| record.on_snapshot(rows, tables.collect()));
-        ledger.wait_until_stored().await;
-        Ok(())
-    }
-
-    /// Returns a hash of the ID of the first table's first row, unless a new row could take that place.
-    async fn hash_oldest_id(
-        &self,
-        planner: &mut ChangePlanner<'_>,
-    ) -> Result<Option<u32>, Failure> {
-        let is_ordered = |(table, selection): &&(Table, RowSelection)| {
-            let has_key = table.relation.columns.iter().any(|column| column.is_key);
-            has_key && !selection.order_by.is_empty()
-        };
-        let ordered = self.outboxes.iter().filter(is_ordered).take(1);
-        let ordered = ordered.map(|(table, selection)| (table, selection));
-
-        let mut rows = RowScan::new(&*self.rows, ordered, planner.settings.delivery);
-        let Some(row) = rows.next(&mut planner.translator).await? else {
-            return Ok(None);
-        };
-        self.rows.close().await?;
-
-        let event = row.event().ok();
-        let id = event.and_then(|event| planner.translator.row_id(&event));
-        Ok(id.map(|id| u32::from_be_bytes(short_digest(&format!("{id:?}")))))
     }
 
     async fn wait_for_commits(&mut self) -> Result<(), Failure> {
@@ -221,9 +177,9 @@ pub(super) async fn send(
         let total = snapshot.count().await?;
 
         // A backfill's gap is audited for deleted rows.
-        if let Some(count) = total.filter(|_| backfill.is_none()) {
+        if backfill.is_none() {
             snapshot
-                .note_owed_rows(count, source, planner, ledger)
+                .note_owed_rows(total, source, planner, ledger)
                 .await?;
         }
 

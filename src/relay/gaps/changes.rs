@@ -23,7 +23,7 @@ use crate::config::Settings;
 use crate::model::TableName;
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
-use crate::relay::gaps::ledger::{GapLedger, Skipped, routing_hash};
+use crate::relay::gaps::ledger::{GapLedger, OwedRows, Skipped, routing_hash};
 use crate::source::changes::{ChangeSource, EarlierRows, TableFact};
 
 /// The time for which an audit waits until its result is stored.
@@ -92,6 +92,10 @@ impl ChangeLedger {
 
     pub(in crate::relay) fn gaps(&self) -> GapLedger {
         self.0.state.lock().record.gaps.clone()
+    }
+
+    pub(in crate::relay) fn owed_rows(&self) -> Option<OwedRows> {
+        self.0.state.lock().record.owed_rows
     }
 
     pub(in crate::relay) fn is_reading(&self) -> bool {

@@ -241,7 +241,7 @@ impl InitialSnapshot<'_> {
                 settings: self.hash_settings(),
                 count: rows.owed,
                 next_xid: Some(next_xid.0),
-                oldest_id: None,
+                first_id: None,
             };
             Ok::<_, Failure>((observer, initial, rows, owed))
         });

@@ -99,20 +99,11 @@ impl LedgerRecord {
         self.open_once(cause.to_owned(), None);
     }
 
-    /// Records the rows of a snapshot's attempt, and opens a gap if an earlier one had rows that are gone.
-    /// New rows make up for deleted ones in the count, but a cleanup job also takes the oldest.
-    pub(in crate::relay) fn on_snapshot(&mut self, rows: OwedRows, tables: Vec<String>) {
-        if let Some(earlier) = self.owed_rows.filter(|owed| owed.settings == rows.settings) {
-            let mut oldest = earlier.oldest_id.zip(rows.oldest_id).into_iter();
-            if rows.count >= earlier.count && oldest.all(|(then, now)| then == now) {
-                return;
-            }
-
-            let mut gap = OwedRows::gap();
-            gap.set_tables(tables);
-            self.open(gap);
-        }
-        self.owed_rows = Some(rows).filter(|rows| rows.count > 0);
+    /// Opens the gap for rows of these tables that an interrupted snapshot can no longer send.
+    pub(in crate::relay) fn on_snapshot_rows_deleted(&mut self, tables: Vec<String>) {
+        let mut gap = OwedRows::gap();
+        gap.set_tables(tables);
+        self.open(gap);
     }
 
     /// Opens a gap, unless an interrupted attempt has done so.

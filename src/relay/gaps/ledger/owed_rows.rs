@@ -17,9 +17,9 @@ pub(crate) struct OwedRows {
     /// For the WAL, a transaction that began after they were all written.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) next_xid: Option<u32>,
-    /// For a change log, a hash of the oldest one's ID, if the table records their order.
+    /// For a change log, a hash of the first one's ID.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) oldest_id: Option<u32>,
+    pub(crate) first_id: Option<u32>,
 }
 
 impl OwedRows {
