@@ -169,9 +169,11 @@ fn to_finding(
         Evidence::Rows => "It has had rows, which are not sent",
         Evidence::NoRows => "Its rows will not be sent",
     };
-    let list = match resemblance {
-        Resemblance::UnpublishedChildOf(_) => "the publication",
-        _ => "table.include.list",
+
+    // Only a table that joins the list gets a gap for its earlier rows, and a check of its replica identity.
+    let (list, tables_to_list) = match resemblance {
+        Resemblance::UnpublishedChildOf(_) => ("the publication", "every outbox and this table"),
+        _ => ("table.include.list", "the table"),
     };
     let message = format!("{subject} is not in {list}, but {resemblance}. {consequence}.");
 
@@ -182,7 +184,7 @@ fn to_finding(
         "outboxd.tables.ignored to a pattern that matches them".to_owned()
     };
     let fix = format!(
-        "if these rows are events of this connector, add the table to {list}; otherwise set {setting}"
+        "if these rows are events of this connector, list {tables_to_list} in table.include.list; otherwise set {setting}"
     );
 
     Some(Finding {
