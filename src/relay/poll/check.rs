@@ -22,7 +22,10 @@ pub(crate) async fn check_polled_tables(
     config: PollConfig<'_>,
     report: impl Fn(&str),
 ) -> (Vec<Finding>, Vec<String>) {
-    check_with_backlogs(config, SEARCH_TIME, &mut Vec::new(), report).await
+    let (mut findings, routes) =
+        check_with_backlogs(config, SEARCH_TIME, &mut Vec::new(), report).await;
+    findings.extend(retention::check_is_chosen(config.common));
+    (findings, routes)
 }
 
 /// Like [`check_polled_tables`], and adds the report on each table's undelivered rows to `backlogs`.

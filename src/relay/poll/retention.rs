@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use super::outboxes::PollPlanner;
 use super::pace::Pace;
 use crate::clock;
-use crate::config::PollConfig;
+use crate::config::{PollConfig, Settings};
 use crate::model::finding::Finding;
-use crate::model::{ErrorClass, advice, quantity, scale_interval};
+use crate::model::{ErrorClass, MappingOptions, advice, quantity, scale_interval};
 use crate::ops::QueueMetrics;
 use crate::relay::error::Failure;
 use crate::source::DatabaseError;
@@ -172,6 +172,20 @@ pub(crate) fn expired_rows_finding(
             advice(format!("set {KEEP_DAYS}=forever to keep them")),
         )),
     }
+}
+
+/// Warns that delivered rows accumulate, if the file has left that open. A mapping describes an
+/// application's own table, whose rows are its own to delete.
+pub(super) fn check_is_chosen(config: &Settings) -> Option<Finding> {
+    let is_chosen = config.is_set(KEEP_DAYS) || config.is_set(MappingOptions::PENDING);
+    (!is_chosen).then(|| {
+        Finding::warning(
+            format!("Delivered events are never deleted, because {KEEP_DAYS} is not set."),
+            advice(format!(
+                "set {KEEP_DAYS}=7 to delete them after a week, or {KEEP_DAYS}=forever to keep them"
+            )),
+        )
+    })
 }
 
 /// Reports the number of rows that `run` would delete from a table now.

@@ -48,7 +48,7 @@ async fn history_is_kept_by_default_and_counted_before_it_is_deleted() {
     let polled = create_table_with_expired_rows(2500).await;
     let mut setup = polled.instance_setup("single");
     let check = setup.run_command("check", &[]);
-    check.assert_exit(0, &["kept after delivery"]);
+    check.assert_exit(0, &["warning: Delivered events are never deleted"]);
     assert!(!check.stdout.contains("will delete"), "{check}");
 
     setup.set(KEEP_DAYS, "7");
@@ -56,6 +56,7 @@ async fn history_is_kept_by_default_and_counted_before_it_is_deleted() {
     for (command, arguments) in [("check", &[][..]), ("setup", &[]), ("setup", &["--apply"])] {
         let output = setup.run_command(command, arguments);
         output.assert_exit(0, &[count]);
+        assert!(!output.stdout.contains("never deleted"), "{output}");
     }
 
     // No row can be deleted while this transaction is open.
