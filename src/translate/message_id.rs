@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::hash::BuildHasher;
 use std::time::Instant;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use openssl::sha::Sha256;
 
 use super::{ChangePart, Event, EventMessage, EventRow, EventTranslator, Operation, Position};
@@ -129,7 +131,12 @@ fn is_random(header: &[u8]) -> bool {
     let is_token = id.len() >= MIN_CHARS
         && id.bytes().all(|byte| byte.is_ascii_alphanumeric())
         && id.bytes().any(|byte| byte.is_ascii_alphabetic());
-    is_token || uuid::Uuid::try_parse(&id).is_ok()
+    // A header has a binary column, such as MySQL's usual one for a UUID, in Base64.
+    let is_binary_uuid = || {
+        let bytes = STANDARD.decode(id.as_bytes());
+        bytes.is_ok_and(|bytes| bytes.len() == size_of::<uuid::Bytes>())
+    };
+    is_token || uuid::Uuid::try_parse(&id).is_ok() || is_binary_uuid()
 }
 
 /// Hashes of the most recent message IDs and of their events' digests.
@@ -268,6 +275,8 @@ mod tests {
             ("aa84a4ca-f9ae-43ad-aa4a-9c0c474909eb", true),
             ("\"AA84A4CA-F9AE-43AD-AA4A-9C0C474909EB\"", true),
             ("01ARZ3NDEKTSV4RRFFQ69G5FAV", true),
+            ("qoSkyvmuQ62qSpwMR0kJ6w==", true),
+            ("AAAAAAAAAAc=", false),
         ] {
             let headers = [Header {
                 name: ID_HEADER,
