@@ -166,6 +166,30 @@ impl Setup {
         output.assert_exit(0, &[]);
     }
 
+    /// Asserts that `check` and `run` refuse a first start that would have to guess.
+    #[track_caller]
+    pub fn assert_refuses_guess(&self, reason: &str) {
+        const REFUSAL: &str = "A first start does not guess";
+        let check = self.run_command("check", &[]);
+        check.assert_exit(3, &[reason, REFUSAL]);
+
+        let (code, log) = self.run_until_exit();
+        assert_eq!(code, 3, "{log}");
+        assert!(log.contains(REFUSAL), "{log}");
+    }
+
+    /// Asserts that the connector could not start without its converters.
+    #[track_caller]
+    pub fn assert_needs_converters(&mut self) {
+        let complete = self.connector.clone();
+        self.connector.retain(|key, _| !key.ends_with(".converter"));
+        self.omits_converters = true;
+        self.assert_refuses_guess("no converter is specified");
+
+        self.connector = complete;
+        self.omits_converters = false;
+    }
+
     /// Uses the production timer intervals instead of the shortened ones.
     pub fn use_real_timers(&mut self) {
         self.environment

@@ -53,16 +53,6 @@ fn read_values(database: &TestDatabase) -> Vec<Value> {
 }
 
 #[track_caller]
-fn assert_refuses(setup: &Setup, reason: &str) {
-    let check = setup.run_command("check", &[]);
-    check.assert_exit(3, &[reason, "A first start does not guess"]);
-
-    let (code, log) = setup.run_until_exit();
-    assert_eq!(code, 3, "{log}");
-    assert!(log.contains("A first start does not guess"), "{log}");
-}
-
-#[track_caller]
 fn assert_asks_once(setup: &Setup, code: i32) {
     let output = setup.run_command("check", &[]);
     output.assert_exit(code, &[]);
@@ -94,8 +84,8 @@ async fn guess_is_refused_until_the_slot_has_been_read() {
     let mode = setup
         .connector
         .remove("transforms.flat.delete.handling.mode");
-    assert_refuses(&setup, "drops deletes by default");
-    assert_refuses(&setup, "drops deletes by default");
+    setup.assert_refuses_guess("drops deletes by default");
+    setup.assert_refuses_guess("drops deletes by default");
 
     setup.set(
         "transforms.flat.delete.handling.mode",
@@ -135,24 +125,15 @@ async fn without_a_store_only_a_running_instance_shows_that_the_slot_was_read() 
 
 /// Asserts that missing converters prevent the first start, but no later one.
 async fn assert_first_start_needs_converters(mut setup: Setup) {
+    // The first refusal must leave no trace of a start.
+    setup.assert_needs_converters();
+    setup.assert_needs_converters();
+    assert_eq!(setup.start().await.stop().await, 0);
+
     setup
         .connector
         .retain(|key, _| !key.ends_with(".converter"));
     setup.omits_converters = true;
-    assert_refuses(&setup, "no converter is specified");
-    assert_refuses(&setup, "no converter is specified");
-
-    let mut complete = setup.connector.clone();
-    for key in ["key.converter", "value.converter"] {
-        complete.insert(
-            key.to_owned(),
-            "org.apache.kafka.connect.storage.StringConverter".into(),
-        );
-    }
-    let incomplete = std::mem::replace(&mut setup.connector, complete);
-    assert_eq!(setup.start().await.stop().await, 0);
-
-    setup.connector = incomplete;
     let check = setup.run_command("check", &[]);
     check.assert_exit(0, &["no converter is specified"]);
     assert_eq!(setup.start().await.stop().await, 0);
