@@ -146,7 +146,6 @@ async fn suggested_grants_allow_role_to_poll() {
     let mut polled = default_setup(&database);
     polled.set("database.user", &role);
     polled.set("database.password", "pw");
-    polled.set("outboxd.poll.keep.days", "7");
     let output = polled.run_command("check", &[]);
     let quoted = format!("\"{role}\"");
     output.assert_exit(
