@@ -59,7 +59,11 @@ impl Database {
         // With leases nothing depends on the answer, and assuming the worst needs no probe.
         if backend != Backend::AnyWithLeases {
             let (other, _) = Self::log_in(options, self.server()).await?;
-            if !self.shares_its_process_with(&other).await? {
+            let is_shared = self.shares_its_process_with(&other).await;
+            // Its process id is invented, and a full pool may never have given it a process.
+            other.watchdog.release();
+
+            if !is_shared? {
                 self.watchdog.confirm_pid(pid);
                 return Ok(false);
             }

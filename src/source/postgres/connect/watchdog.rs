@@ -199,7 +199,7 @@ impl Watchdog {
                                  AND wait_event_type IS DISTINCT FROM 'Lock')) IS TRUE
                      FROM pg_catalog.pg_stat_activity WHERE pid = {pid} AND usename = session_user)"
         );
-        let answer = self.query("checking on a silent session", &sql).await;
+        let answer = self.query("checking on a silent session", || sql).await;
 
         match answer.as_ref().map(Option::as_deref) {
             Ok(Some("t")) => ServerView::WaitingForClient,
@@ -212,14 +212,14 @@ impl Watchdog {
 
     /// Has the server end the session, which would otherwise keep its locks, its snapshot and its claim
     /// on the slot. A role may always end its own sessions.
-    pub(super) async fn terminate(&self) {
+    pub(super) async fn terminate(&self, closed_at: Instant) {
         let Some(process) = self.process() else {
             return;
         };
         let deadline = Instant::now() + MAX_TERMINATION_TIME;
         let mut delays = ExponentialBackoff::new(Duration::from_secs(1), MAX_TERMINATION_DELAY);
 
-        while let Err(error) = self.try_terminate(process).await {
+        while let Err(error) = self.try_terminate(process, closed_at).await {
             let is_unavailable = error.kind() == DatabaseErrorKind::Unavailable;
             if !is_unavailable || Instant::now() >= deadline {
                 tracing::warn!(
@@ -234,27 +234,43 @@ impl Watchdog {
         }
     }
 
-    async fn try_terminate(&self, process: ServerProcess) -> Result<(), SourceError> {
-        // A pooler may have given the process to another client. It has no name until it is set up.
-        let sql = format!(
-            "SELECT count(pg_catalog.pg_terminate_backend(pid)) FROM pg_catalog.pg_stat_activity
-             WHERE pid = {} AND usename = session_user AND datname = pg_catalog.current_database()
-               AND pid <> pg_catalog.pg_backend_pid() AND application_name ~ '^({APPLICATION_NAME}|$)'
-               AND extract(epoch FROM now() - backend_start) >= {}",
-            process.pid,
-            process.seen_at.elapsed().as_secs().saturating_sub(1)
-        );
-        self.query("ending a silent session", &sql).await.map(drop)
+    /// A process id alone proves nothing. The server reuses it, a failover puts another server at the
+    /// address, and a pooler invents ids and gives its processes to other clients. So the process must
+    /// be old enough, must have begun no statement since the close, and must have our name, or still be
+    /// before the statement that sets it.
+    async fn try_terminate(
+        &self,
+        process: ServerProcess,
+        closed_at: Instant,
+    ) -> Result<(), SourceError> {
+        let sql = || {
+            format!(
+                "SELECT count(pg_catalog.pg_terminate_backend(pid)) FROM pg_catalog.pg_stat_activity
+                 WHERE pid = {} AND usename = session_user AND datname = pg_catalog.current_database()
+                   AND pid <> pg_catalog.pg_backend_pid()
+                   AND extract(epoch FROM now() - backend_start) >= {}
+                   AND extract(epoch FROM now() - greatest(backend_start, query_start)) >= {}
+                   AND (application_name ~ '^{APPLICATION_NAME}(-peek)?$'
+                        OR (application_name = '' AND state = 'idle'
+                            AND query IN ('', 'SELECT pg_catalog.pg_backend_pid()')))",
+                process.pid,
+                process.seen_at.elapsed().as_secs().saturating_sub(1),
+                closed_at.elapsed().as_secs_f64()
+            )
+        };
+        self.query("ending a silent session", sql).await.map(drop)
     }
 
     /// Returns the one value of a query. It sets nothing in its session, so it is safe behind any pooler.
+    /// The text is built after the login, so that the ages in it are current.
     async fn query(
         &self,
         operation: &'static str,
-        sql: &str,
+        sql: impl FnOnce() -> String,
     ) -> Result<Option<String>, SourceError> {
         let mut connection = login::open(&self.0.options, &self.0.server, SessionKind::Sql).await?;
-        let Ok(row) = timeout(QUERY_TIMEOUT, connection.query_row(operation, sql)).await else {
+        let sql = sql();
+        let Ok(row) = timeout(QUERY_TIMEOUT, connection.query_row(operation, &sql)).await else {
             return Err(SourceError::Io {
                 server: self.0.server.to_string(),
                 doing: operation,

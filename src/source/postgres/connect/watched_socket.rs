@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, Empty, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::socket::Duplex;
 use super::watchdog::Watchdog;
@@ -34,13 +34,14 @@ impl Drop for WatchedSocket {
 
         let mut io = std::mem::replace(&mut self.io, Box::new(tokio::io::empty()));
         let _ = io.shutdown().now_or_never();
+        let closed_at = Instant::now();
 
         let watchdog = self.watchdog.clone();
         runtime.spawn(async move {
             let is_closed = !watchdog.is_abandoned() && is_closed_in_time(&mut io).await;
             drop(io);
             if !is_closed {
-                Box::pin(watchdog.terminate()).await;
+                Box::pin(watchdog.terminate(closed_at)).await;
             }
         });
     }
