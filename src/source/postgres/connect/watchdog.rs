@@ -191,6 +191,8 @@ impl Watchdog {
     }
 
     async fn ask_server(&self, pid: i32) -> ServerView {
+        const OPERATION: &str = "checking on a silent session";
+
         // A walsender responds before it begins to stream, and stays busy afterwards. Unlike `state`,
         // the wait event does not depend on `track_activities`.
         let sql = format!(
@@ -199,13 +201,14 @@ impl Watchdog {
                                  AND wait_event_type IS DISTINCT FROM 'Lock')) IS TRUE
                      FROM pg_catalog.pg_stat_activity WHERE pid = {pid} AND usename = session_user)"
         );
-        let answer = self.query("checking on a silent session", || sql).await;
+        let answer = self.query(OPERATION, || sql).await;
 
         match answer.as_ref().map(Option::as_deref) {
             Ok(Some("t")) => ServerView::WaitingForClient,
             Ok(Some(_)) => ServerView::Busy,
             Ok(None) => ServerView::Absent,
-            Err(SourceError::Io { .. }) => ServerView::Unreachable,
+            // A full pool accepts the login, and then queues the query.
+            Err(SourceError::Io { doing, .. }) if *doing != OPERATION => ServerView::Unreachable,
             Err(_) => ServerView::Unknown,
         }
     }
