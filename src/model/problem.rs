@@ -119,7 +119,7 @@ causes! {
     /// Another connector, or a dead connection of this one, holds the slot or the table.
     SourceInUse: "source_in_use", Page, Some("two-relays");
     /// The start is waiting for a lock, a transaction or a free slot, or has taken two minutes
-    /// without a snapshot; or a snapshot has sent no row for a minute.
+    /// without a snapshot; or a snapshot has sent no row for ten minutes.
     StartBlocked: "start_blocked", Page, None;
     /// A query on a polled table has not returned, usually because of a lock.
     TableLocked: "table_locked", Page, Some("polling-behind");

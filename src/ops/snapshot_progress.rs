@@ -11,6 +11,8 @@ use crate::model::{Cause, Problem, quantity};
 
 /// The time without an acknowledged row after which a snapshot no longer counts as delivering.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time after which that pages. A healthy server can take minutes to count or sort a large table.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Scripts depend on the JSON form: keys are never renamed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,17 +51,22 @@ impl ConnectorStatus {
         *self.counters().snapshot_progressed_at.lock() = progress.map(|_| clock::now());
     }
 
+    pub(super) fn is_snapshot_stalled(&self, now: Instant) -> bool {
+        self.time_without_progress(now) > STALL_TIMEOUT
+    }
+
     /// Returns the problem of a snapshot that has made no progress for too long.
     pub(super) fn snapshot_stall(&self, now: Instant) -> Option<Problem> {
-        let progressed_at = (*self.counters().snapshot_progressed_at.lock())?;
-        let age = now.saturating_duration_since(progressed_at);
-        if age <= STALL_TIMEOUT {
-            return None;
-        }
-
-        let detail = "the snapshot has sent no row for over a minute; the database may be sorting the rows or \
+        let age = self.time_without_progress(now);
+        let detail = "the snapshot has sent no row for over ten minutes; the database may be sorting the rows or \
                       waiting for a lock, which its list of sessions shows";
-        Some(Problem::new(Cause::StartBlocked, detail).backdate(age))
+        (age > PAGE_TIMEOUT).then(|| Problem::new(Cause::StartBlocked, detail).backdate(age))
+    }
+
+    /// Returns zero if no snapshot is running.
+    fn time_without_progress(&self, now: Instant) -> Duration {
+        let progressed_at = *self.counters().snapshot_progressed_at.lock();
+        progressed_at.map_or(Duration::ZERO, |time| now.saturating_duration_since(time))
     }
 
     pub(super) fn snapshot_progress(&self) -> Option<SnapshotProgress> {

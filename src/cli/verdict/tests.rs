@@ -282,19 +282,32 @@ async fn start_that_does_not_end_pages_unless_a_snapshot_is_progressing() {
     ] {
         let (monitor, status) = provoke(Cause::Starting);
         status.set_snapshot_running(is_snapshot);
-        for done in 0..5 {
+        for done in 0..13 {
             if is_progressing {
                 status.set_snapshot_progress(Some(SnapshotProgress { done, total: None }));
             }
-            log_during(&monitor, &status, Duration::from_secs(25)).await;
+            log_during(&monitor, &status, Duration::from_secs(50)).await;
         }
         assert_eq!(ask(&monitor).exit(), exit);
-
-        let overview = serde_json::to_value(monitor.overview()).unwrap();
-        let connector = overview["connectors"][0].clone();
-        let activity: super::InstanceActivity = serde_json::from_value(connector).unwrap();
-        assert_eq!(activity.is_delivering(), is_progressing);
+        assert_eq!(is_delivering(&monitor), is_progressing);
     }
+}
+
+fn is_delivering(monitor: &Monitor) -> bool {
+    let overview = serde_json::to_value(monitor.overview()).unwrap();
+    let connector = overview["connectors"][0].clone();
+    let activity: super::InstanceActivity = serde_json::from_value(connector).unwrap();
+    activity.is_delivering()
+}
+
+#[tokio::test(start_paused = true)]
+async fn snapshot_that_sorts_for_minutes_neither_delivers_nor_pages() {
+    let (monitor, status) = provoke(Cause::Starting);
+    status.set_snapshot_running(true);
+    log_during(&monitor, &status, Duration::from_secs(300)).await;
+
+    assert!(!is_delivering(&monitor));
+    assert_eq!(ask(&monitor).exit(), Exit::Clean);
 }
 
 #[tokio::test(start_paused = true)]
@@ -306,6 +319,10 @@ async fn rows_of_a_new_outbox_page_while_they_make_no_progress() {
         total: None,
     }));
     log_during(&monitor, &status, Duration::from_secs(65)).await;
+    assert!(!is_delivering(&monitor));
+    assert_eq!(ask(&monitor).exit(), Exit::Clean);
+
+    log_during(&monitor, &status, Duration::from_secs(540)).await;
     assert_eq!(ask(&monitor).to_json()["cause"], "start_blocked");
 
     status.set_snapshot_progress(None);
