@@ -32,6 +32,7 @@ const SCENARIOS_BY_ROW: &[(&str, &[&str])] = &[
             "missing_privilege_is_granted",
         ],
     ),
+    ("One of several listed names", &["listed_name_is_misspelt"]),
     (
         "created after a start",
         &["table_comes_later_without_snapshot"],
