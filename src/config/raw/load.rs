@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::{
     RawConfig, admission, credentials, effect, old_names, overrides, references,
-    resource_credentials,
+    resource_credentials, worker_settings,
 };
 use crate::config::dialect::KeyConvention;
 use crate::config::entry::Entries;
@@ -150,7 +150,8 @@ fn report_invalid(raw: &mut RawConfig, report: &mut ConfigReport) {
             };
             let display_key = raw.display_key(key);
             report.assumption(entry.origin(), &display_key, message, &value, remedy);
-            if matches!(key.as_str(), "key.converter" | "value.converter") && !entry.is_unset() {
+            let is_converter = matches!(key.as_str(), "key.converter" | "value.converter");
+            if is_converter && !entry.is_unset() && worker_settings::sends_to_kafka(raw) {
                 report.mark_guess();
             }
         }
