@@ -54,9 +54,10 @@ pub async fn columns_and_indexes_are_added(mut deployment: Deployment) {
     let fixes = provoke_fixes(&mut deployment).await;
     deployment.follow(Step::script(&fixes)).await;
 
-    // PostgreSQL's role has privileges on single columns.
-    let grants = deployment.run("check").suggested_sql();
-    let steps = grants.lines().flat_map(Step::script);
+    // PostgreSQL's role has privileges on single columns, and the new time can change the order.
+    let fixes = deployment.run("check").suggested_sql();
+    let scripts = Some(fixes.as_str()).filter(|sql| !sql.is_empty());
+    let steps = scripts.into_iter().flat_map(Step::script);
     deployment.follow(steps.chain([Step::Start])).await;
 
     deployment.assert_unharmed().await;
