@@ -22,7 +22,7 @@ pub const POLLING: &[Guard] = &[
     Guard::new("APPLOCK_TEST", "It finds the other instances, and rival connectors."),
     Guard::new("AND [aggregateid] IS NOT NULL", "A dead row holds back its key."),
     Guard::new("WITH (NOLOCK)", "A locked row holds back its key."),
-    Guard::new("[id], 0 FROM", "It finds the pending rows."),
+    Guard::new("SELECT TOP (@P1) [id] FROM", "It finds the pending rows."),
     Guard::new("FOR JSON PATH", "It reads or marks a version of a row."),
 ];
 
