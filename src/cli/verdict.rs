@@ -123,14 +123,9 @@ impl InstanceActivity {
             .find(|activity| activity.connector == name)
     }
 
-    /// Returns whether the instance is ready, or only its snapshot keeps it from being so. A snapshot
-    /// without progress does not count.
+    /// Returns whether the instance is ready, or only its snapshot keeps it from being so.
     pub(super) fn is_delivering(&self) -> bool {
-        match self.state_label.as_str() {
-            "not delivering" => false,
-            "starting" => self.is_ready || self.snapshot_running,
-            _ => self.is_ready,
-        }
+        self.is_ready || (self.snapshot_running && self.state_label == "starting")
     }
 
     pub(super) fn rate(&self) -> Option<f64> {

@@ -68,7 +68,6 @@ pub async fn skip(
     let servers = Arc::new(NetworkServer);
     Ok(wal::skip(
         servers,
-        Some(crate::relay::judge_older_rows),
         &config.into(),
         stop,
         status,

@@ -44,10 +44,7 @@ pub(super) type Entries = Vec<(String, Entry)>;
 
 impl Entry {
     pub(super) fn new(key: &str, text: String, origin: Origin) -> Self {
-        let is_secret = options::is_secret(key)
-            || options::contains_password(&text)
-            || options::is_address_with_login(key, &text);
-        let visibility = if is_secret {
+        let visibility = if options::is_secret(key) || options::contains_password(&text) {
             Visibility::Hidden
         } else {
             Visibility::Visible

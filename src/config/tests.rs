@@ -39,7 +39,6 @@ mod sources;
 mod spelling;
 mod sqlserver;
 mod strimzi;
-mod tls;
 mod tracing;
 mod unrouted;
 pub(super) mod upstream;

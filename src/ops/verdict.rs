@@ -212,16 +212,11 @@ impl ConnectorStatus {
     }
 
     fn stoppage(&self, now: Instant) -> Option<Problem> {
-        // The rows of a new outbox are sent while the connector is otherwise ready.
-        let Err(mut problem) = self.health().check_ready(now) else {
-            return self.snapshot_stall(now);
-        };
+        let mut problem = self.health().check_ready(now).err()?;
         if problem.cause == Cause::Starting
-            && let Some(cause) = self
-                .error_before_start()
-                .or_else(|| self.snapshot_stall(now))
+            && let Some(error) = self.error_before_start()
         {
-            return Some(cause);
+            return Some(error);
         }
 
         let age = clock::wall_time().duration_since(problem.since);

@@ -10,7 +10,6 @@
 mod age;
 mod connect;
 mod database;
-mod directory;
 mod error;
 pub(crate) mod findings;
 mod heartbeat;

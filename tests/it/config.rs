@@ -5,6 +5,5 @@ mod deployments;
 mod formats;
 mod secret_rotation;
 mod startup_errors;
-mod tls;
 mod validation;
 mod vectors;

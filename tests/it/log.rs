@@ -52,6 +52,5 @@ mod standbys;
 mod takeover;
 pub mod tenants;
 mod timeouts;
-mod unread_slot;
 mod unsent;
 mod wanted_operations;

@@ -17,13 +17,7 @@ const SOURCES: &[(&str, &[&str])] = &[
 const SCENARIOS_BY_ROW: &[(&str, &[&str])] = &[
     ("broker is unavailable", &["broker_is_away"]),
     ("second process", &["file_is_copied"]),
-    (
-        "snapshot is interrupted",
-        &[
-            "snapshot_is_interrupted",
-            "rows_of_an_interrupted_snapshot_are_deleted",
-        ],
-    ),
+    ("snapshot is interrupted", &["snapshot_is_interrupted"]),
     (
         "missing, misspelt or unreadable",
         &[
@@ -32,7 +26,6 @@ const SCENARIOS_BY_ROW: &[(&str, &[&str])] = &[
             "missing_privilege_is_granted",
         ],
     ),
-    ("One of several listed names", &["listed_name_is_misspelt"]),
     (
         "created after a start",
         &["table_comes_later_without_snapshot"],

@@ -111,11 +111,6 @@ impl FormerSlots {
         Self::search(database, store, stream.slot.is_none()).await
     }
 
-    /// Returns whether the same connector has read one of the slots.
-    pub(super) fn has_own(&self) -> bool {
-        self.recorded.iter().any(|slot| slot.is_own)
-    }
-
     async fn search(
         database: &dyn SlotSession,
         store: &WalStore,

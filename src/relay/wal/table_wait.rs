@@ -196,7 +196,7 @@ impl<'c> TableWait<'c> {
             && waiting.held < target.position
             && !holding_slot.has_had_outbox()
             // Logical decoding messages are events that need no table.
-            && !self.config.expects_messages()
+            && source.messages.is_none()
             && database.are_unused(&waiting.awaited.incomplete).await?
         {
             holding_slot

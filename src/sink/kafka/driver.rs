@@ -18,7 +18,8 @@ use crate::model::{HostPort, Partitioner, Record};
 use crate::sink::{
     BrokerError, Capabilities, CheckScope, DestinationLimit, Endpoint, NoTransactions, OffsetTopic,
     PositionTopic, ReadLimits, RecordStore, Reports, SinkDriver, SinkError, SinkProducer,
-    TopicReader, TransactionEvidence, TransactionOptions, TransactionalProducer, TransactionalSink,
+    StoredValue, TopicReader, TransactionEvidence, TransactionOptions, TransactionSetupError,
+    TransactionalProducer, TransactionalSink,
 };
 use crate::token::Tokens;
 
@@ -177,6 +178,13 @@ impl TransactionalSink for KafkaOptions {
     ) -> Result<TransactionalProducer, SinkError> {
         let (sink, transactions) = KafkaTransactions::open(self, options, reports)?;
         Ok((Box::new(sink), Box::new(transactions)))
+    }
+
+    async fn read_position(
+        &self,
+        topic: &PositionTopic,
+    ) -> Result<Option<StoredValue>, TransactionSetupError> {
+        topic.read(self).await
     }
 
     async fn check_transactions(

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
+use super::database::SETUP_TIMEOUT;
 use super::{Database, SourceError, SourceOptions};
 use crate::model::MappingOptions;
 
@@ -51,20 +52,14 @@ impl Database {
         backend: Backend,
     ) -> Result<bool, SourceError> {
         // Poolers report a synthetic process id, but so do some proxies that do not share sessions.
-        let pid = self.backend().await?;
-        if reported_pid == Some(pid) {
-            self.watchdog.confirm_pid(pid);
+        if reported_pid == Some(self.backend().await?) {
             return Ok(false);
         }
         // With leases nothing depends on the answer, and assuming the worst needs no probe.
         if backend != Backend::AnyWithLeases {
             let (other, _) = Self::log_in(options, self.server()).await?;
-            let is_shared = self.shares_its_process_with(&other).await;
-            // Its process id is invented, and a full pool may never have given it a process.
-            other.watchdog.release();
-
-            if !is_shared? {
-                self.watchdog.confirm_pid(pid);
+            other.set_response_timeout(Some(SETUP_TIMEOUT));
+            if !self.shares_its_process_with(&other).await? {
                 return Ok(false);
             }
         }

@@ -20,7 +20,6 @@ fn setup(database: &TestDatabase, table: &str) -> Setup {
     setup.use_polling();
     setup.set("table.include.list", &format!("public.{table}"));
     setup.set("topic.prefix", &database.name);
-    setup.set("outboxd.poll.keep.days", "7");
     setup
 }
 

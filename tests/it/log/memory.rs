@@ -3,7 +3,6 @@
 mod budget;
 mod expansion;
 mod stored_rows;
-mod topics;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
