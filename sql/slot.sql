@@ -6,8 +6,8 @@
 -- the publication first. The server retains all WAL from the slot's position, so drop unused slots and
 -- set max_slot_wal_keep_size according to the available disk space.
 --
--- WARNING: outboxd takes no snapshot once the slot exists, regardless of snapshot.mode. If the outbox
--- has rows that must be sent, skip this file and let `outboxd run` create the slot.
+-- outboxd cannot always tell that nobody has read an existing slot. If the outbox has rows that must be
+-- sent, skip this file and let `outboxd run` create the slot.
 
 SELECT pg_create_logical_replication_slot('claims_outbox_slot', 'pgoutput')
 WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'claims_outbox_slot');

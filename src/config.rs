@@ -66,7 +66,9 @@ pub(crate) use load_all::{check_conflicts, load_connectors, refuse_connector, sh
 pub use options::known::{KnownOption, PropertyStatus, Section, Status};
 pub use options::rows::OPTIONS;
 pub use origin::{Layer, Origin};
+pub(crate) use raw::credentials::find_new_address;
 pub(crate) use raw::overrides::is_secret_override;
+pub(crate) use raw::tls_signs::DatabaseTlsOptions;
 pub use report::{ConfigErrors, ConfigFinding};
 pub(crate) use resolve::cleanup::parse_duration;
 pub(crate) use resolve::mysql::MySqlUrl;

@@ -8,6 +8,7 @@
 //! - `postgres`, `mysql`, `sqlserver` and `cosmos` add what depends on the database, such as its setup SQL.
 //! - `run`, `check`, `setup`, `status`, `takeover`, `teardown` and `dead_rows` have the parts of the commands
 //!   that do not depend on the database.
+//! - `unlisted` reports the tables that the lists may have left out by mistake, with `similar_names`.
 //!
 //! No files import each other in a circle (`tests/project/architecture/layers.rs`).
 
@@ -22,13 +23,15 @@ mod polled;
 mod postgres;
 mod run;
 mod setup;
+mod similar_names;
 mod sqlserver;
 mod status;
 mod takeover;
 mod teardown;
+mod unlisted;
 mod wal;
 
-pub(crate) use check::{check_connector, would_fall_back};
+pub(crate) use check::check_connector;
 pub(crate) use command::{CommandError, Output};
 pub(crate) use dead_rows::DeadRows;
 pub(crate) use interface::{SkipTarget, SourceDriver};
@@ -43,6 +46,7 @@ pub(crate) use takeover::worker::{
 };
 pub(crate) use takeover::{Predecessor, Takeover};
 pub(crate) use teardown::TeardownRequest;
+pub(crate) use unlisted::{UnlistedReport, check_unlisted_tables};
 
 use crate::config::{Connector, PollConfig, SourceSettings};
 use crate::relay::findings;

@@ -70,7 +70,8 @@ pub(crate) use event::ids::decode_id;
 pub(crate) use event::{FollowQueue, FollowUpdate};
 pub(crate) use gaps::ledger::Gap;
 pub(crate) use gaps::resolve::{
-    AuditAttempt, ExpectedGap, GapForecast, GapList, StoredGaps, check_older_rows,
+    AuditAttempt, ExpectedGap, GapForecast, GapList, StoredGaps, judge_older_rows,
+    review_older_rows,
 };
 pub(crate) use gaps::wal::{
     Place as StorePlace, State as WalState, Stored as StoredState, WalStore,

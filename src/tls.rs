@@ -7,6 +7,7 @@ mod client;
 mod files;
 mod pinned;
 mod proxy;
+mod request;
 mod roots;
 
 use openssl::x509::X509;
@@ -16,6 +17,7 @@ pub(crate) use client::{ClientTlsOptions, Handshake, Pem};
 pub(crate) use files::http_config_from_files;
 pub(crate) use pinned::{PinnedCertificate, is_untrusted, is_verification_failure};
 pub(crate) use proxy::proxy_for;
+pub(crate) use request::{TlsMode, TlsRequest, TlsSign, UnsupportedTls};
 pub(crate) use roots::{describe_missing_roots, has_root};
 
 /// Loads the system's CA certificates in DER encoding.

@@ -6,9 +6,9 @@
 //! [`EventTranslator::translate_as`] is the path of every event, and uses these modules in turn:
 //!
 //! 1. `tables` finds the row's table, for which a path has been prepared.
-//! 2. `unrouted`, `routed_rows` or `message` builds a Connect record, which `pipeline` takes through the
-//!    transforms and the converters. `event_router` is one of those transforms. Where no other touches
-//!    keys or values, `shortcut` encodes the row's columns directly.
+//! 2. `unrouted`, `unrouted_messages`, `routed_rows` or `message` builds a Connect record, which
+//!    `pipeline` takes through the transforms and the converters. `event_router` is one of those
+//!    transforms. Where no other touches keys or values, `shortcut` encodes the row's columns directly.
 //! 3. `avro` adds the schema IDs, which depend on the topic.
 //! 4. `headers` assembles the headers, and `address` adds the routing key and the message ID.
 //!
@@ -51,6 +51,7 @@ mod tables;
 mod tests;
 mod trace;
 mod unrouted;
+mod unrouted_messages;
 mod updates;
 mod wanted;
 
@@ -70,6 +71,7 @@ use payload::TranslationState;
 use row_encoder::RowEncoder;
 use selected::SelectedHeaders;
 use tables::{StreamTable, StreamTables};
+use unrouted_messages::UnroutedMessages;
 
 pub(crate) use change::excluded_key_column;
 pub(crate) use event::Event;
@@ -97,8 +99,10 @@ pub(crate) struct EventTranslator {
     router: Router,
     settings: TranslatorSettings,
     tables: StreamTables,
-    /// The message outbox, if logical decoding messages are enabled.
+    /// The message outbox, if logical decoding messages are read for the router.
     messages: Option<MessageOutbox>,
+    /// Present instead if they are sent as they are.
+    unrouted_messages: Option<Box<UnroutedMessages>>,
     headers: HeaderAssembler,
     addressing: Addressing,
     state: TranslationState,
@@ -166,7 +170,8 @@ impl EventTranslator {
         *value = value.with_text_converter(convert::Converter::Payload);
 
         let headers = HeaderAssembler::new(&config)?;
-        let messages = MessageOutbox::new(&config);
+        let unrouted_messages = UnroutedMessages::new(&config).map(Box::new);
+        let messages = MessageOutbox::new(&config).filter(|_| unrouted_messages.is_none());
 
         let options = config.router.message();
         let new_ids = |source| Box::new(MessageIds::new(source, &config.topic_prefix));
@@ -180,6 +185,7 @@ impl EventTranslator {
             router: Router::with_settings(config.router),
             tables: StreamTables::default(),
             messages,
+            unrouted_messages,
             headers,
             addressing,
             state: TranslationState {
@@ -221,14 +227,20 @@ impl EventTranslator {
 
     /// Returns whether messages with this prefix are events.
     pub(crate) fn accepts_prefix(&self, prefix: &str) -> Result<bool, TranslateError> {
-        let Some(messages) = &self.messages else {
-            return Ok(false);
+        let result = match (&self.messages, &self.unrouted_messages) {
+            (Some(outbox), _) => outbox.accepts_prefix(prefix),
+            (None, Some(unrouted)) => unrouted.accepts_prefix(prefix),
+            (None, None) => Ok(false),
         };
-        let result = messages.accepts_prefix(prefix);
         result.map_err(|reason| TranslateError::Prefix {
             prefix: prefix.to_owned(),
             why: reason,
         })
+    }
+
+    /// Returns the reason why a sample message cannot be sent as it is, if the connector would do that.
+    pub(crate) fn message_rejection(&self) -> Option<&str> {
+        self.unrouted_messages.as_ref()?.rejection.as_deref()
     }
 
     /// Translates an event into a record. Returns `None` if the event is ignored or dropped.
@@ -275,9 +287,10 @@ impl EventTranslator {
                 }
                 _ => return Ok(None),
             },
-            Event::Message(message) => match &mut self.messages {
-                Some(outbox) => outbox.encode(encoder, message)?,
-                None => return Ok(None),
+            Event::Message(message) => match (&mut self.messages, &mut self.unrouted_messages) {
+                (Some(outbox), _) => outbox.encode(encoder, message)?,
+                (None, Some(unrouted)) => unrouted.encode(encoder, message, position)?,
+                (None, None) => return Ok(None),
             },
         };
         self.is_dropped = encoded.is_none();

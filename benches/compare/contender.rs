@@ -185,6 +185,7 @@ transforms.outbox.route.by.field=aggregate_type
 transforms.outbox.table.fields.additional.placement=type:header:eventType
 ";
 const UNWRAP: &str = "\
+outboxd.debezium.version=3.6
 transforms=unwrap
 transforms.unwrap.type=io.debezium.transforms.ExtractNewRecordState
 ";

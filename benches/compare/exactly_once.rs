@@ -14,7 +14,7 @@ const COMPARED: [Contender; 2] = [Contender::DebeziumExactlyOnce, Contender::Out
 /// Returns the connector's settings in addition to those of the same relay without transactions.
 pub fn connector_properties(contender: Contender, goal: Goal) -> String {
     let own = match (contender, goal) {
-        (Contender::OutboxdExactlyOnce, _) => "outboxd.exactly.once.fallback=none",
+        (Contender::OutboxdExactlyOnce, _) => "",
         (_, Goal::Latency) => "transaction.boundary=poll",
         // The task sends nothing during a commit, so it is fastest with few of them.
         (_, Goal::Throughput | Goal::Snapshot) => {

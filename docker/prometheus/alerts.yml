@@ -147,7 +147,7 @@ groups:
 
       - alert: OutboxdNeedsAction
         # The urgent problems that leave a connector ready, and have no alert of their own.
-        expr: outboxd_problem{cause=~"holding_slot_left|primary_moved|replicas_conflict|state_expired|table_missing"} > 0
+        expr: outboxd_problem{cause=~"holding_slot_left|primary_moved|replicas_conflict|state_expired|table_missing|table_unlisted"} > 0
         labels: {severity: page}
         annotations:
           runbook_url: docs/runbooks/{{ $labels.runbook }}.md
@@ -157,13 +157,14 @@ groups:
             name is misspelt. With holding_slot_left, a second slot retains WAL, and may have the
             only copy of some events. With primary_moved, the server receives no more events. With
             replicas_conflict, a standby would send other events than the active instance. With
-            state_expired, the topic with the position deletes its records.
+            state_expired, the topic with the position deletes its records. With table_unlisted,
+            a table that may be an outbox receives inserts that are not sent.
           action: Run outboxd status FILE for the details, and outboxd check FILE for the fix.
 
       - alert: OutboxdNeedsAttention
         # The warnings that have no alert of their own.
         expr: >-
-          outboxd_problem{cause=~"default_mark|exactly_once_fallback|log_growing|replicas_differ|rows_rejected"} > 0
+          outboxd_problem{cause=~"default_mark|log_growing|replicas_differ|rows_rejected|rows_unlisted"} > 0
           or outboxd_problem{cause=~"server_read_only|slot_abandoned|state_not_stored|table_at_risk|table_awaited"} > 0
         for: 10m
         labels: {severity: warn}

@@ -251,18 +251,18 @@ tests:
   - name: "OutboxdNeedsAttention fires"
     interval: 1m
     input_series:
-      - series: 'outboxd_problem{connector="claims",cause="exactly_once_fallback",severity="warn",runbook="exactly-once"}'
+      - series: 'outboxd_problem{connector="claims",cause="default_mark",severity="warn",runbook="polling-behind"}'
         values: '1x20'
     promql_expr_test:
       - expr: ALERTS{alertname="OutboxdNeedsAttention",alertstate="firing"}
         eval_time: 15m
         exp_samples:
-          - labels: 'ALERTS{alertname="OutboxdNeedsAttention",alertstate="firing",severity="warn",connector="claims",cause="exactly_once_fallback",runbook="exactly-once"}'
+          - labels: 'ALERTS{alertname="OutboxdNeedsAttention",alertstate="firing",severity="warn",connector="claims",cause="default_mark",runbook="polling-behind"}'
             value: 1
   - name: "OutboxdNeedsAttention does not fire: the cause has its own alert"
     interval: 1m
     input_series:
-      - series: 'outboxd_problem{connector="claims",cause="exactly_once_fallback",severity="warn",runbook="exactly-once"}'
+      - series: 'outboxd_problem{connector="claims",cause="default_mark",severity="warn",runbook="polling-behind"}'
         values: '0x20'
       - series: 'outboxd_problem{connector="claims",cause="rows_dead",severity="warn",runbook="dead-rows"}'
         values: '1x20'

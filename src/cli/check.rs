@@ -71,12 +71,13 @@ impl CheckArgs {
                 Ok(findings) => findings,
                 Err(error) => return print_error(&error, Exit::Failed),
             };
-            // The finding about deletes includes the configuration's warning.
-            let repeated = loaded.config.changed_deletes.as_deref();
-            let repeated = repeated.filter(|_| changes_deletes(&of_servers));
-            let warnings = loaded.warnings.iter();
-            let warnings = warnings.filter(|warning| Some(*warning) != repeated);
-            let mut findings = Vec::from_iter(warnings.map(ConfigFinding::to_warning));
+            // A finding about a first start includes the configuration's warning.
+            let mut findings =
+                Vec::from_iter(loaded.warnings.iter().map(ConfigFinding::to_warning));
+            findings.retain(|warning| {
+                let mut others = of_servers.iter();
+                !others.any(|finding| finding.what.starts_with(&warning.what))
+            });
             findings.extend(of_servers);
             if let Ok(environment) = self.sources.environment() {
                 findings.extend(traces::check_exporter(&loaded.config, &environment));

@@ -16,6 +16,7 @@ mod prompt;
 mod rabbitmq;
 mod report;
 mod summary;
+mod tls;
 mod unmatched;
 mod watching;
 mod write;
@@ -39,6 +40,7 @@ use crate::model::{Column, MappingOptions, Relation, RelationId, TableName, Type
 use crate::router::MessageOptions;
 use crate::source::DatabaseError;
 use crate::source::table::survey::{Surveyor, TableSurvey};
+use crate::tls::TlsMode;
 
 /// `outboxd init`
 #[derive(Debug, Args)]
@@ -141,7 +143,8 @@ impl InitArgs {
         if container::is_cosmos_address(&self.database) {
             return self.execute_for_container();
         }
-        let mut url: DatabaseUrl = match self.database.parse() {
+        let url = self.database.parse::<DatabaseUrl>();
+        let mut url = match url.and_then(DatabaseUrl::with_tls_variables) {
             Ok(url) => url,
             Err(error) => return usage_error(error),
         };
@@ -151,7 +154,7 @@ impl InitArgs {
         let is_password_missing = url.password.is_some() && env_password.is_none();
         let report = self.report(is_password_missing.then(|| url.password_variable()));
         url.password = url.password.or(env_password.map(SecretString::from));
-        match block_on(Box::pin(self.run(&url, &report))) {
+        match block_on(Box::pin(self.run(&mut url, &report))) {
             Ok(Ok(exit) | Err(exit)) => exit,
             Err(error) => print_error(&error, Exit::Failed),
         }
@@ -162,7 +165,7 @@ impl InitArgs {
     }
 
     /// Runs the command. An error has already been printed.
-    async fn run(&self, url: &DatabaseUrl, report: &Report<'_>) -> Result<Exit, Exit> {
+    async fn run(&self, url: &mut DatabaseUrl, report: &Report<'_>) -> Result<Exit, Exit> {
         // This configuration is also used to connect before the table is known. Any options for
         // the rows' states are incomplete until then.
         let mut draft = self.draft_new_table(url, Mode::Poll, false);
@@ -172,11 +175,19 @@ impl InitArgs {
         let config = self.load_draft(url.secret(), &draft);
         // The loader takes all the draft's options for those of `--set`, although most are not.
         let config = config.map_err(|it| usage_error(it.to_string().replace("--set: ", "")))?;
-        let (surveyor, topics) = tokio::join!(
-            connection::connect(&config, url),
+        let tls_modes = tls::list_modes_to_try(url.dialect, &url.tls, &self.overrides);
+        let (connected, topics) = tokio::join!(
+            connection::connect(&config, url, tls_modes),
             evidence::list_topics(&config, self.read_records)
         );
-        let surveyor = surveyor.map_err(|message| print_error(&message, Exit::Failed))?;
+        let (surveyor, tls_mode) =
+            connected.map_err(|message| print_error(&message, Exit::Failed))?;
+        // Stating the default would only waive the protection of tokens and cleartext passwords.
+        if let Some(mode) = tls_mode.filter(|mode| *mode != TlsMode::default()) {
+            url.tls.state(mode);
+        }
+        let url = &*url;
+
         if let Err(reason) = &topics
             && self.read_records
             && config.sink.records().is_ok()

@@ -14,7 +14,6 @@ use super::verdict::{InstanceArgs, describe};
 use super::{Exit, Terminal, print_data, print_line, print_verbatim, run_command};
 use crate::config::Connector;
 use crate::driver::{self, CommandError, Output as _, Remark};
-use crate::model::finding::Severity;
 use crate::model::{Cause, Fix};
 use crate::spelling::spell;
 use progress::Progress;
@@ -62,11 +61,16 @@ impl StatusArgs {
                 return Err(error);
             }
         };
-        if verdict.is_unknown() && driver::would_fall_back(config).await {
-            summary.causes.push(Cause::ExactlyOnceFallback);
-            let text = "Exactly-once delivery is unavailable, so events are delivered at least once; run outboxd check FILE for the reason.";
-            let remark = Remark::Prose(Severity::Warning, text.to_owned());
-            summary.details.remarks.push(remark);
+
+        // A running instance reports these itself, and knows more.
+        if verdict.is_unknown() {
+            let unlisted = driver::check_unlisted_tables(config).await;
+            for finding in unlisted.findings {
+                if let Some(cause) = finding.cause {
+                    summary.causes.push(cause);
+                    summary.details.remarks.push(Remark::Finding(finding));
+                }
+            }
         }
 
         let snapshot = verdict.activity.as_ref().and_then(|it| it.snapshot);

@@ -123,9 +123,14 @@ impl InstanceActivity {
             .find(|activity| activity.connector == name)
     }
 
-    /// Returns whether the instance is ready, or only its snapshot keeps it from being so.
+    /// Returns whether the instance is ready, or only its snapshot keeps it from being so. A snapshot
+    /// without progress does not count.
     pub(super) fn is_delivering(&self) -> bool {
-        self.is_ready || (self.snapshot_running && self.state_label == "starting")
+        match self.state_label.as_str() {
+            "not delivering" => false,
+            "starting" => self.is_ready || self.snapshot_running,
+            _ => self.is_ready,
+        }
     }
 
     pub(super) fn rate(&self) -> Option<f64> {

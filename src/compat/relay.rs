@@ -68,6 +68,7 @@ pub async fn skip(
     let servers = Arc::new(NetworkServer);
     Ok(wal::skip(
         servers,
+        Some(crate::relay::judge_older_rows),
         &config.into(),
         stop,
         status,

@@ -3,6 +3,7 @@
 use percent_encoding::percent_decode_str;
 
 use crate::model::{HostPort, split_scheme};
+use crate::tls::TlsRequest;
 
 /// The parts of `amqp[s]://user:password@host1:port,host2:port/vhost`.
 #[derive(Default)]
@@ -37,6 +38,9 @@ impl AmqpUrl {
             return Err("the URL has an unencoded /, ? or # before an @");
         }
         let (location, parameters) = rest.split_once('?').unwrap_or((rest, ""));
+        if !is_tls && Self::asks_for_tls(parameters) {
+            return Err("the URL's parameters ask for TLS, which needs amqps://");
+        }
         let (hosts, path) = location.split_once('/').unwrap_or((location, ""));
         let (username, password) = match login.split_once(':') {
             Some((username, password)) => (username, Some(password)),
@@ -51,6 +55,11 @@ impl AmqpUrl {
             virtual_host: decode_present(path)?,
             has_parameters: !parameters.is_empty(),
         })
+    }
+
+    /// Returns whether a URL's query asks for TLS or for verification.
+    pub(crate) fn asks_for_tls(query: &str) -> bool {
+        TlsRequest::is_wanted_by(query) || query.contains("verify_peer")
     }
 }
 

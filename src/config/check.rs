@@ -11,6 +11,7 @@ use super::options::{self, Effect, MESSAGE_DECODER, OptionRow, Section, Status};
 use super::origin::Layer;
 use super::raw::RawConfig;
 use super::raw::effect::effect_of;
+use super::raw::tls_signs::find_aliased_option;
 use super::report::ConfigReport;
 use super::transforms::{NO_ROUTER, Transforms};
 use unknown::{SuspectKey, find_hidden_option};
@@ -21,6 +22,12 @@ pub(super) fn check(raw: &RawConfig, transforms: &Transforms, report: &mut Confi
         .iter()
         .filter(|(key, entry)| entry.is_usable() && !transforms.is_known_key(key));
     for (key, entry) in entries {
+        if let Some(option) = find_aliased_option(raw, key) {
+            let message = "this option asks for TLS under another name, and is honoured";
+            let remedy = format!("use {} instead", raw.dialect().spell_key(option));
+            report.warning(entry.origin(), &raw.display_key(key), message, remedy);
+            continue;
+        }
         if report_wrong_prefix(raw, key, entry, transforms.router_alias(), report) {
             continue;
         }

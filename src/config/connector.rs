@@ -9,6 +9,7 @@ use super::{
     ConfigFinding, ContextHeaders, DeliveryOptions, Heartbeat, Http, Log, OffsetStore, OnFatal,
     PoisonPolicy,
 };
+use crate::model::finding::{Finding, Severity};
 use crate::model::{
     AvroConverter, AvroConverters, ChangeOptions, GapAuditOptions, SnapshotNarrowing,
     SubmittedConfig,
@@ -33,6 +34,8 @@ pub(crate) struct Settings {
     /// The warning about a missing version, if the replaced Debezium evidently sent other records for
     /// a delete.
     pub(crate) changed_deletes: Option<Arc<ConfigFinding>>,
+    /// The warnings about what the replaced Debezium is only guessed to have sent.
+    pub(crate) guesses: Arc<[ConfigFinding]>,
     /// The settings of the automatic audits of a log's gaps.
     pub(crate) gap_audit: GapAuditOptions,
     /// Debezium's options that narrow a snapshot.
@@ -108,6 +111,23 @@ pub(crate) struct WorkerClient {
 }
 
 impl Settings {
+    /// Returns the errors for a start that is certainly the first. After a later one, consumers have
+    /// outboxd's records already, and the missing options would change those again.
+    pub(crate) fn refuse_guesses(&self) -> Vec<Finding> {
+        let refuse = |guess: &ConfigFinding| {
+            let warning = guess.to_warning();
+            Finding {
+                severity: Severity::Error,
+                what: format!(
+                    "{} A first start does not guess what Debezium has sent.",
+                    warning.what
+                ),
+                ..warning
+            }
+        };
+        self.guesses.iter().map(refuse).collect()
+    }
+
     /// Returns the client for an offsets topic at the sink's brokers. As in Kafka Connect, the
     /// producer's principal needs no access to the worker's topic.
     pub(crate) fn offsets_client(&self, topic: &str) -> &dyn SinkDriver {

@@ -44,7 +44,10 @@ pub(super) type Entries = Vec<(String, Entry)>;
 
 impl Entry {
     pub(super) fn new(key: &str, text: String, origin: Origin) -> Self {
-        let visibility = if options::is_secret(key) || options::contains_password(&text) {
+        let is_secret = options::is_secret(key)
+            || options::contains_password(&text)
+            || options::is_address_with_login(key, &text);
+        let visibility = if is_secret {
             Visibility::Hidden
         } else {
             Visibility::Visible

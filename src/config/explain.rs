@@ -17,6 +17,7 @@ use super::options::{
     self, Effect, MESSAGE_DECODER, OptionRow, PropertyStatus, Section, Status, exactly_once,
 };
 use super::raw::effect::effect_of;
+use super::raw::tls_signs::find_aliased_option;
 use super::raw::{RawConfig, load_raw};
 use super::reader::ConfigReader;
 use super::report::{ConfigFinding, ConfigReport};
@@ -25,7 +26,7 @@ use super::source::Connector;
 use super::transforms::{NO_ROUTER, Transforms};
 use crate::model::SourceKind;
 use differences::{check_tables, list_differences};
-use masking::masked_value;
+use masking::{is_understood, masked_value};
 pub use reference::reference;
 #[cfg(test)]
 pub(crate) use reference::{own_options, summary::debezium_options};
@@ -160,7 +161,12 @@ pub(super) fn explain_raw(
             &ignored_entry.entry,
             ExplainedProperty {
                 key: display_key.to_owned(),
-                value: masked_value(&raw, &ignored_entry.key, &ignored_entry.entry),
+                value: masked_value(
+                    &raw,
+                    &ignored_entry.key,
+                    &ignored_entry.entry,
+                    is_understood(ignored_entry.status, row),
+                ),
                 origin: ignored_entry.entry.origin().to_string(),
                 status: ignored_entry.status,
                 why: ignored_entry.reason.clone(),
@@ -224,6 +230,9 @@ fn explain_entry(
             PropertyStatus::Refused,
             format!("{}; {}", problem.what, problem.remedy),
         ),
+        (None, _) if find_aliased_option(raw, key).is_some() => {
+            (PropertyStatus::Honoured, String::new())
+        }
         (None, None) if transforms.is_known_key(key) => (PropertyStatus::Honoured, String::new()),
         (None, None) if check::is_comment(key) => {
             (PropertyStatus::NoEffect, "this key is a comment".to_owned())
@@ -249,7 +258,7 @@ fn explain_entry(
     };
     ExplainedProperty {
         key: display_key,
-        value: masked_value(raw, key, entry),
+        value: masked_value(raw, key, entry, is_understood(status, row)),
         origin: entry.origin().to_string(),
         status,
         why: reason,

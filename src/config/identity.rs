@@ -41,7 +41,12 @@ impl PostgresSettings {
     /// Returns the identity of a connector that reads the WAL. Its publication can filter rows.
     pub(crate) fn identity(&self) -> ConnectorIdentity {
         let source = &self.source;
-        let messages = source.messages.as_ref().map(NameFilter::signature);
+
+        // Replicas of releases that send no such messages must have the same identity.
+        let messages = source.messages.as_ref();
+        let messages = messages.filter(|_| !self.has_unrouted_messages());
+        let messages = messages.map(NameFilter::signature);
+
         let rows = format!("{}\n{}", source.publication, messages.unwrap_or_default());
         self.identity_with(&source.tables, &rows)
     }

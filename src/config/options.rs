@@ -21,5 +21,5 @@ pub(super) use names::column_advice;
 pub(super) use registrable::{Admission, admission};
 pub(super) use row::{Effect, OptionRow, REMOVE_OPTION, source_names};
 pub(super) use rows::{OPTIONS, ROWS};
-pub(super) use secrets::{contains_password, is_secret, is_secret_variable};
+pub(super) use secrets::{contains_password, is_address_with_login, is_secret, is_secret_variable};
 pub(super) use table::MESSAGE_DECODER;

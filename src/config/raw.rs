@@ -11,6 +11,7 @@ pub(super) mod overrides;
 mod references;
 mod resource_credentials;
 mod spelling;
+pub(super) mod tls_signs;
 pub(super) mod worker_settings;
 
 use std::collections::BTreeMap;

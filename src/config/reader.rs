@@ -257,6 +257,16 @@ impl<'a> ConfigReader<'a> {
         self.report.warning(origin, &key, message, remedy);
     }
 
+    /// See [`ConfigReport::mark_guess`].
+    pub(super) fn mark_guess(&mut self) {
+        self.report.mark_guess();
+    }
+
+    /// See [`ConfigReport::take_guesses`].
+    pub(super) fn take_guesses(&mut self) -> Vec<ConfigFinding> {
+        self.report.take_guesses()
+    }
+
     pub(super) fn last_warning(&self) -> Option<&ConfigFinding> {
         self.report.warnings().last()
     }

@@ -88,6 +88,8 @@ pub(super) struct ConfigReport {
     /// The index of the first problem for each origin and key.
     first_problems: BTreeMap<(Origin, String), usize>,
     warnings: Vec<ConfigFinding>,
+    /// The indexes of the warnings about what the replaced Debezium is only guessed to have sent.
+    guesses: Vec<usize>,
     /// Whether an assumed value is a problem instead of a warning.
     refuses_assumptions: bool,
     /// The spelling of the connector being loaded, once that is known.
@@ -165,6 +167,17 @@ impl ConfigReport {
     ) {
         let finding = self.new_finding(origin, key, message.into(), remedy.into());
         self.warnings.push(finding);
+    }
+
+    /// Marks the last warning as a guess at the replaced Debezium's records, which a first start refuses.
+    pub(super) fn mark_guess(&mut self) {
+        self.guesses.extend(self.warnings.len().checked_sub(1));
+    }
+
+    /// Returns the warnings that have been marked as guesses since the last call.
+    pub(super) fn take_guesses(&mut self) -> Vec<ConfigFinding> {
+        let indexes = std::mem::take(&mut self.guesses).into_iter();
+        Vec::from_iter(indexes.filter_map(|index| self.warnings.get(index).cloned()))
     }
 
     fn new_finding(

@@ -162,6 +162,9 @@ pub(super) fn resolve(
     let routed = outboxes(reader, tables.clone(), &router, &context);
     *tables = add_unrouted(reader, routed, transforms, Arc::clone(&changes), context);
     let changed_deletes = replaced_version::ask(reader, tables, &changes);
+    let mut guesses = reader.take_guesses();
+    guesses.retain(|_| !super::own_mapping::is_own_mapping(reader));
+    source.add_messages(reader, convert.as_ref())?;
     source.set_router_columns(reader, &router);
     let map = match fixed_topic {
         Some(topic) => Some(TopicMap::to_one(topic)),
@@ -187,6 +190,7 @@ pub(super) fn resolve(
         router,
         changes,
         changed_deletes: changed_deletes.map(Arc::new),
+        guesses: guesses.into(),
         transforms: chain,
         expansion: expansion?,
         decoding: decoding.unwrap_or_default(),

@@ -7,7 +7,7 @@ use std::ops::{Deref, DerefMut};
 use std::time::{Duration, SystemTime};
 
 use super::{ChangeTables, Settings};
-use crate::model::{DatabaseKind, MappingOptions, Predicate, SourceKind, TableName};
+use crate::model::{DatabaseKind, MappingOptions, NameFilter, Predicate, SourceKind, TableName};
 use crate::source::cosmos::CosmosSource;
 use crate::source::mysql::binlog::columns::ColumnNames;
 use crate::source::mysql::binlog::source::BinlogStart;
@@ -16,6 +16,7 @@ use crate::source::poll::interface::PollSource;
 use crate::source::poll::{MappableSource, Mapped, Polling};
 use crate::source::postgres::SourceOptions;
 use crate::source::sqlserver::SqlServerOptions;
+use crate::source::table::directory::DirectorySource;
 
 /// The configuration of one connector, validated as far as possible without a connection. The
 /// variant depends on the source database.
@@ -181,6 +182,16 @@ impl Connector {
         }
     }
 
+    /// Returns the means to list the database's tables. A Cosmos DB connector names its container.
+    pub(crate) fn directory(&self) -> Option<&dyn DirectorySource> {
+        match self {
+            Self::Postgres(config) => Some(&config.source.options),
+            Self::SqlServer(config) => Some(&config.source.options),
+            Self::MySql(config) => Some(&config.source.options),
+            Self::Cosmos(_) => None,
+        }
+    }
+
     /// Overrules `slot.drop.on.stop`.
     pub(super) fn keep_slot(&mut self) {
         if let Self::Postgres(config) = self {
@@ -225,6 +236,25 @@ impl Connector {
     /// Returns the purpose and expiry time of each access token in use.
     pub(crate) fn token_expiries(&self) -> impl Iterator<Item = (&'static str, SystemTime)> {
         self.token_expiries_with(self.source().token_expiry())
+    }
+}
+
+impl PostgresSettings {
+    /// Returns whether logical decoding messages are sent as Debezium's records, beside change events.
+    pub(crate) fn has_unrouted_messages(&self) -> bool {
+        self.source.messages.is_some()
+            && self.source.tables.has_unrouted()
+            && !self.transforms.decodes_messages()
+    }
+
+    /// Returns whether the file asks for logical decoding messages. One that sends change events reads
+    /// them by default, although most databases have none.
+    pub(crate) fn expects_messages(&self) -> bool {
+        match &self.source.messages {
+            None => false,
+            Some(NameFilter::Include(_)) => true,
+            Some(NameFilter::All | NameFilter::Exclude(_)) => !self.has_unrouted_messages(),
+        }
     }
 }
 

@@ -39,6 +39,7 @@ mod sources;
 mod spelling;
 mod sqlserver;
 mod strimzi;
+mod tls;
 mod tracing;
 mod unrouted;
 pub(super) mod upstream;

@@ -82,11 +82,6 @@ pub(crate) trait SourceDriver: Send + Sync {
         None
     }
 
-    /// Returns whether the database remembers that the connector has delivered exactly once.
-    async fn has_delivered_exactly_once(&self) -> bool {
-        false
-    }
-
     /// Delivers the events before the target and skips it. Returns a description of the result.
     async fn skip(
         &self,
@@ -130,13 +125,7 @@ pub(super) async fn check_guarantee(
     config: &Settings,
     driver: &dyn SourceDriver,
 ) -> GuaranteeReport {
-    let was_provided = driver.has_delivered_exactly_once();
-    Box::pin(findings::check_exactly_once(
-        config,
-        driver.guarantee(),
-        was_provided,
-    ))
-    .await
+    Box::pin(findings::check_exactly_once(config, driver.guarantee())).await
 }
 
 /// The phrases that depend on where a source keeps its pending events.

@@ -11,6 +11,7 @@ pub(crate) use idle_slot::watch_idle_slot;
 pub(crate) use thread::{CLOSING_GRACE, ThreadFailure, run_alone};
 
 use super::select;
+use super::unlisted::watch_unlisted_tables;
 use crate::config::Connector;
 use crate::ops;
 use crate::relay::{ProcessMode, RunContext, RunFailure, Stop};
@@ -40,6 +41,7 @@ pub(crate) async fn run(
     let driver = select(config);
     tokio::select! {
         result = driver.run(context, process_mode) => result,
+        never = Box::pin(watch_unlisted_tables(config, status)) => never,
         never = report_token_expiries(config, status) => never,
     }
 }

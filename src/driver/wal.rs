@@ -4,6 +4,7 @@ mod adopt;
 mod check;
 mod functions;
 mod skip;
+mod start_queries;
 mod status;
 mod teardown;
 mod upgrade;
@@ -110,10 +111,6 @@ impl SourceDriver for WalDriver<'_> {
 
     fn guarantee(&self) -> Option<Guarantee> {
         Guarantee::for_wal(self.0)
-    }
-
-    async fn has_delivered_exactly_once(&self) -> bool {
-        relay::findings::has_delivered_exactly_once(self.0).await
     }
 
     async fn skip(

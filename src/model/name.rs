@@ -140,6 +140,19 @@ pub struct TableName {
     pub name: String,
 }
 
+impl TableName {
+    /// Returns a pattern that matches only this name. It has no backslashes unless the name needs
+    /// them, because JSON and `.properties` files would need them doubled.
+    pub(crate) fn to_pattern(&self) -> String {
+        let escape = |c: char| match c {
+            c if c.is_alphanumeric() || c == '_' || c == '-' => c.to_string(),
+            '.' | '$' | '*' | '+' | '?' | '|' | '(' | ')' | '{' | '}' | ' ' => format!("[{c}]"),
+            c => format!("\\{c}"),
+        };
+        self.to_string().chars().map(escape).collect()
+    }
+}
+
 /// A valid name of a topic or queue.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TopicName(String);

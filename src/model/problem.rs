@@ -119,7 +119,7 @@ causes! {
     /// Another connector, or a dead connection of this one, holds the slot or the table.
     SourceInUse: "source_in_use", Page, Some("two-relays");
     /// The start is waiting for a lock, a transaction or a free slot, or has taken two minutes
-    /// without a snapshot.
+    /// without a snapshot; or a snapshot has sent no row for ten minutes.
     StartBlocked: "start_blocked", Page, None;
     /// A query on a polled table has not returned, usually because of a lock.
     TableLocked: "table_locked", Page, Some("polling-behind");
@@ -149,6 +149,9 @@ causes! {
     GapOpen: "gap_open", Page, Some("gap");
     /// The connector has waited ten minutes for its first usable outbox. A name may be misspelt.
     TableMissing: "table_missing", Page, Some("table-unusable");
+    /// A table that is neither listed nor ignored receives inserts, and inherits from an outbox or has
+    /// nearly a listed name. Delivery continues.
+    TableUnlisted: "table_unlisted", Page, Some("table-unusable");
     /// The slot was created after the position of a holding slot or a recovery slot, which may
     /// have the only copy of some events. Delivery continues.
     HoldingSlotLeft: "holding_slot_left", Page, None;
@@ -186,6 +189,9 @@ causes! {
     /// One of several outbox tables is unusable. Delivery continues until the stream contains a row
     /// of it. Or, without the event router, the publication omits wanted updates or deletes.
     TableAtRisk: "table_at_risk", Warn, Some("table-unusable");
+    /// A table that is neither listed nor ignored has older rows, and inherits from an outbox or has
+    /// nearly its name.
+    RowsUnlisted: "rows_unlisted", Warn, Some("table-unusable");
     /// The connector has no usable outbox yet, and waits for the application to create one.
     TableAwaited: "table_awaited", Warn, Some("table-unusable");
     /// The active instance sends other events than this standby would, or sends them elsewhere, as
@@ -197,8 +203,6 @@ causes! {
     SlotAbandoned: "slot_abandoned", Warn, Some("decommission");
     /// The connector's store refuses its position record and its gaps, or its name beside its position.
     StateNotStored: "state_not_stored", Warn, None;
-    /// Exactly-once delivery was requested, but events are delivered at least once.
-    ExactlyOnceFallback: "exactly_once_fallback", Warn, Some("exactly-once");
     /// The periodic check of the log and the tables fails.
     CheckFailing: "check_failing", Warn, None;
     /// A gap has not been audited yet, or an audit could not rule out a suspected loss.

@@ -1,6 +1,9 @@
 //! Outgoing records and their sequence numbers.
 
+use std::borrow::Cow;
 use std::fmt;
+
+use serde_json::Value;
 
 use super::Properties;
 
@@ -20,6 +23,27 @@ pub struct Header<'a> {
     pub name: &'a str,
     /// Header value, or null.
     pub value: Option<&'a [u8]>,
+}
+
+impl Header<'_> {
+    /// Decodes a key or header as text, removing the quotes or schema envelope that JsonConverter adds
+    /// to a string or number. Returns `None` if the bytes are not valid UTF-8.
+    pub(crate) fn decode_text(bytes: &[u8]) -> Option<Cow<'_, str>> {
+        let text = std::str::from_utf8(bytes).ok()?;
+        let json_value = match text.as_bytes().first() {
+            Some(b'"') => serde_json::from_str(text).ok(),
+            Some(b'{') if text.contains("\"payload\"") && text.contains("\"schema\"") => {
+                let value = serde_json::from_str::<Value>(text).ok();
+                value.and_then(|mut value| value.get_mut("payload").map(Value::take))
+            }
+            _ => None,
+        };
+        Some(match json_value {
+            Some(Value::String(text)) => text.into(),
+            Some(value @ (Value::Number(_) | Value::Bool(_))) => value.to_string().into(),
+            _ => text.into(),
+        })
+    }
 }
 
 /// A serialised event. Kafka stores it as it is, and the other sinks encode it as a message.

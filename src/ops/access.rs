@@ -13,7 +13,7 @@ mod hosts;
 mod tests;
 mod token;
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use axum::extract::{ConnectInfo, Request, State as Shared};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -184,7 +184,7 @@ impl HttpAccess {
             // Local clients need it too: behind a sidecar or a reverse proxy, every client is local.
             Some(_) => Err(Denial::Unauthenticated),
             None if self.allow_remote_control => Ok(()),
-            None if client_address(peer).to_canonical().is_loopback() => Ok(()),
+            None if is_local(client_address(peer)) => Ok(()),
             None => Err(Denial::RemoteClient),
         }
     }
@@ -197,6 +197,13 @@ impl HttpAccess {
     fn is_known_host(&self, headers: &HeaderMap) -> bool {
         self.settings.hosts.allows(headers, &self.listen_host)
     }
+}
+
+/// Returns whether a client is on this host. Sidecars use other loopback addresses for remote clients,
+/// such as Istio's 127.0.0.6.
+fn is_local(peer: IpAddr) -> bool {
+    let peer = peer.to_canonical();
+    peer == Ipv4Addr::LOCALHOST || peer == Ipv6Addr::LOCALHOST
 }
 
 impl From<Denial> for ApiError {

@@ -1,13 +1,14 @@
 //! Atomic activity counters for the status page and the HTTP API.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 
 use super::SnapshotProgress;
 use super::metrics::DebeziumSample;
 use super::trend::Totals;
+use crate::clock;
 use crate::model::{ConfirmedLsn, Lsn};
 
 /// A connector's activity counters, readable without going through Prometheus.
@@ -29,6 +30,8 @@ pub(super) struct ActivityCounters {
     confirmed: AtomicU64,
     is_snapshot_running: AtomicBool,
     pub(super) snapshot_progress: Mutex<Option<SnapshotProgress>>,
+    /// The time at which the current snapshot began, or last had a row acknowledged.
+    pub(super) snapshot_progressed_at: Mutex<Option<Instant>>,
 }
 
 impl ActivityCounters {
@@ -97,6 +100,7 @@ impl ActivityCounters {
     }
 
     pub(super) fn set_snapshot_running(&self, is_running: bool) {
+        *self.snapshot_progressed_at.lock() = is_running.then(clock::now);
         self.is_snapshot_running
             .store(is_running, Ordering::Relaxed);
     }

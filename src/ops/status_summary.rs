@@ -50,7 +50,7 @@ impl Tone {
 impl ConnectorStatus {
     pub(super) fn status_summary(&self, verdict: &Verdict, now: Instant) -> StatusSummary {
         let state = self.health().state();
-        let state_label = label_state(&state, verdict);
+        let state_label = label_state(&state, verdict, self.is_snapshot_stalled(now));
         let cause = verdict.most_urgent().map(|problem| problem.cause);
         let stoppage = verdict.stoppage.as_ref().map(|problem| problem.cause);
         let has_lost_slot = verdict
@@ -108,6 +108,7 @@ impl ConnectorStatus {
             Cause::DefaultMark => "default mark",
             Cause::TableAwaited => "waiting for its table",
             Cause::TableMissing => "table missing",
+            Cause::TableUnlisted | Cause::RowsUnlisted => "unlisted table",
             Cause::HoldingSlotLeft => "events may be missing",
             Cause::PrimaryMoved | Cause::ServerReadOnly => "not on the primary",
             Cause::ReplicasConflict | Cause::ReplicasDiffer => "replicas differ",
@@ -115,7 +116,6 @@ impl ConnectorStatus {
             Cause::StateExpired => "position can expire",
             Cause::StateNotStored => "gaps not stored",
             Cause::TableAtRisk => "table at risk",
-            Cause::ExactlyOnceFallback => "at least once",
             Cause::CheckFailing => "unchecked",
             _ => return None,
         })
@@ -170,7 +170,11 @@ impl ConnectorStatus {
     }
 }
 
-fn label_state(state: &ConnectorHealthState, verdict: &Verdict) -> &'static str {
+fn label_state(
+    state: &ConnectorHealthState,
+    verdict: &Verdict,
+    is_snapshot_stalled: bool,
+) -> &'static str {
     let is_standby = verdict.others.iter().any(|it| it.cause == Cause::Standby);
     match (state, verdict.stoppage.as_ref().map(|it| it.cause)) {
         (ConnectorHealthState::Failed(_), _) => "failed",
@@ -178,6 +182,7 @@ fn label_state(state: &ConnectorHealthState, verdict: &Verdict) -> &'static str 
         (ConnectorHealthState::Finishing(_), _) => "about to stop",
         (ConnectorHealthState::Streaming, Some(Cause::Unacknowledged)) => "late",
         (_, Some(Cause::Standby)) => "stand-by",
+        _ if is_snapshot_stalled => "not delivering",
         (_, Some(Cause::Starting)) => "starting",
         (_, Some(_)) => "not delivering",
         (_, None) if is_standby => "stand-by",

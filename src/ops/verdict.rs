@@ -212,11 +212,16 @@ impl ConnectorStatus {
     }
 
     fn stoppage(&self, now: Instant) -> Option<Problem> {
-        let mut problem = self.health().check_ready(now).err()?;
+        // The rows of a new outbox are sent while the connector is otherwise ready.
+        let Err(mut problem) = self.health().check_ready(now) else {
+            return self.snapshot_stall(now);
+        };
         if problem.cause == Cause::Starting
-            && let Some(error) = self.error_before_start()
+            && let Some(cause) = self
+                .error_before_start()
+                .or_else(|| self.snapshot_stall(now))
         {
-            return Some(error);
+            return Some(cause);
         }
 
         let age = clock::wall_time().duration_since(problem.since);

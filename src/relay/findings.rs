@@ -6,16 +6,16 @@
 mod exactly_once;
 mod keys;
 mod large_objects;
+mod messages;
 mod namesakes;
 mod registry;
 mod routes;
 mod sink;
 
-pub(crate) use exactly_once::{
-    GuaranteeReport, Outlook, check_exactly_once, has_delivered_exactly_once,
-};
+pub(crate) use exactly_once::{GuaranteeReport, Outlook, check_exactly_once};
 pub(crate) use keys::check_keys;
 pub(crate) use large_objects::check_large_objects;
+pub(crate) use messages::check_messages;
 pub(crate) use namesakes::check_namesakes;
 use registry::check_registries;
 pub(crate) use routes::sample_route_values;

@@ -10,7 +10,7 @@ use super::gaps::wal::Gaps;
 use super::poll::PollRelay;
 use super::skip_records::store_skips_during;
 use super::supervisor::{ProcessMode, RunContext, supervise};
-use super::wal::WalRelay;
+use super::wal::{OlderRowsJudge, WalRelay};
 use crate::config::{PollConfig, PostgresSettings};
 use crate::source::postgres::NetworkServer;
 
@@ -26,9 +26,9 @@ pub(crate) async fn run_wal(
         gaps: gaps.clone(),
     };
     let _resolver = resolve::start(audited, context.status);
-    let _older_rows = resolve::report_older_rows(config, &gaps);
 
-    stream_wal(config, context, gaps, process_mode).await
+    let judge: OlderRowsJudge = resolve::judge_older_rows;
+    stream_wal(config, context, gaps, Some(judge), process_mode).await
 }
 
 /// Runs the WAL loop without the automatic audit, which needs a real server.
@@ -39,19 +39,20 @@ pub(crate) async fn run_wal_on(
     context: RunContext<'_>,
 ) -> Result<(), RunFailure> {
     let gaps = Gaps::new(config, servers, context.status);
-    stream_wal(config, context, gaps, ProcessMode::Alone).await
+    stream_wal(config, context, gaps, None, ProcessMode::Alone).await
 }
 
 async fn stream_wal(
     config: &PostgresSettings,
     context: RunContext<'_>,
     gaps: Gaps,
+    judge: Option<OlderRowsJudge>,
     process_mode: ProcessMode,
 ) -> Result<(), RunFailure> {
     let status = context.status;
     let cleanup_progress = CleanupProgress::default();
     let cleanup = || cleanup::start(config, status, &cleanup_progress, &gaps);
-    let relay = WalRelay::new(config, context, gaps.clone(), &cleanup, None);
+    let relay = WalRelay::new(config, context, gaps.clone(), &cleanup, judge, None);
 
     let store = async |skipped| Ok(gaps.store_skip(&skipped).await?);
     let run = Box::pin(supervise(relay, process_mode));

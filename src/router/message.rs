@@ -44,7 +44,7 @@ pub(crate) struct ComputedColumn {
 /// The value of `outboxd.servicebus.message.id`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MessageId {
-    /// The event ID, because the option is not set.
+    /// The event ID if it is random, and otherwise the digest. The option is not set.
     Default,
     /// The event ID, which the user has declared to be unique.
     Event,
@@ -54,9 +54,6 @@ pub(crate) enum MessageId {
 
 impl MessageId {
     pub(crate) const OPTION: &str = "outboxd.servicebus.message.id";
-    /// The fix for event IDs that may not be unique.
-    pub(crate) const ADVICE: &str = "set outboxd.servicebus.message.id=digest to make message ids unique, \
-        or outboxd.servicebus.message.id=event if no two events in a queue or topic have the same id";
 }
 
 /// The source of a message's routing key.

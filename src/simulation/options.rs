@@ -282,7 +282,6 @@ impl Options {
         }
         config.transactions = (self.sink == Sink::ExactlyOnce).then(|| TransactionOptions {
             timeout: SESSION_TIMEOUT,
-            may_fall_back: false,
             commit_interval: self.commit_interval,
             ..TransactionOptions::new(config.name.clone())
         });

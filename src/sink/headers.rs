@@ -2,8 +2,6 @@
 
 use std::borrow::Cow;
 
-use serde_json::Value;
-
 use crate::model::{ERROR_HEADER_PREFIX, Header, MessageProperty, Record};
 
 /// The content type of a message whose headers name none.
@@ -26,7 +24,13 @@ pub(super) fn map_headers<'r>(
     record: &Record<'r>,
 ) -> Vec<(Header<'r>, Option<Cow<'r, str>>, HeaderTarget)> {
     let mut headers: Vec<_> = (record.headers.iter())
-        .map(|header| (*header, header.value.and_then(text), HeaderTarget::Other))
+        .map(|header| {
+            (
+                *header,
+                header.value.and_then(Header::decode_text),
+                HeaderTarget::Other,
+            )
+        })
         .collect();
     // Of several headers for one property, the last one sets it, unless outboxd supplied the ID.
     let mut sources = [None; HeaderTarget::Other as usize];
@@ -79,23 +83,4 @@ pub(super) fn is_dead_letter(record: &Record<'_>) -> bool {
 /// Shortens a header name for an error message.
 pub(super) fn display_name(name: &str) -> String {
     name.chars().take(MAX_DISPLAY_CHARS).collect()
-}
-
-/// Decodes a key or header as text, removing the quotes or schema envelope that JsonConverter adds
-/// to a string or number. Returns `None` if the bytes are not valid UTF-8.
-pub(super) fn text(bytes: &[u8]) -> Option<Cow<'_, str>> {
-    let text = std::str::from_utf8(bytes).ok()?;
-    let json_value = match text.as_bytes().first() {
-        Some(b'"') => serde_json::from_str(text).ok(),
-        Some(b'{') if text.contains("\"payload\"") && text.contains("\"schema\"") => {
-            let value = serde_json::from_str::<Value>(text).ok();
-            value.and_then(|mut value| value.get_mut("payload").map(Value::take))
-        }
-        _ => None,
-    };
-    Some(match json_value {
-        Some(Value::String(text)) => text.into(),
-        Some(value @ (Value::Number(_) | Value::Bool(_))) => value.to_string().into(),
-        _ => text.into(),
-    })
 }

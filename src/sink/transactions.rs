@@ -31,13 +31,6 @@ pub(crate) trait TransactionalSink: Send + Sync {
         reports: Arc<Reports>,
     ) -> Result<TransactionalProducer, SinkError>;
 
-    /// Reads the position, after waiting for any open transaction in its partition. Returns `None`
-    /// if the topic does not exist.
-    async fn read_position(
-        &self,
-        topic: &PositionTopic,
-    ) -> Result<Option<StoredValue>, TransactionSetupError>;
-
     /// Tests what transactions need, for `outboxd check`. Stores nothing, and does not use the
     /// connector's transactional ID, which would fence a running instance.
     async fn check_transactions(
@@ -115,8 +108,6 @@ pub(crate) struct TransactionOptions {
     pub(crate) id: String,
     /// The time after which the broker aborts an open transaction.
     pub(crate) timeout: Duration,
-    /// Whether events may be delivered at least once if the brokers refuse transactions.
-    pub(crate) may_fall_back: bool,
     /// The minimum time between the starts of two transactions, unless there is a backlog.
     pub(crate) commit_interval: Duration,
     /// Whether the brokers are an Event Hubs namespace, whose tier may have no transactions.
@@ -124,7 +115,6 @@ pub(crate) struct TransactionOptions {
 }
 
 impl TransactionOptions {
-    pub(crate) const FALLBACK: &str = "outboxd.exactly.once.fallback";
     pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
     pub(crate) const COMMIT_INTERVAL: &str = "outboxd.exactly.once.commit.interval.ms";
 
@@ -134,7 +124,6 @@ impl TransactionOptions {
         Self {
             id,
             timeout: Self::DEFAULT_TIMEOUT,
-            may_fall_back: true,
             commit_interval: Duration::ZERO,
             is_event_hubs: false,
         }
@@ -200,11 +189,8 @@ pub(crate) struct TransactionEvidence {
     pub(crate) obstacles: Vec<(String, Fix)>,
     /// The reasons why its availability is unknown, such as a test that could not be completed.
     pub(crate) doubts: Vec<(String, Fix)>,
-    pub(crate) has_own_position: bool,
     /// An open reader, if the topic that stores the position can be read.
     pub(crate) position_reader: Option<super::TopicReader>,
-    /// Whether the client may not read the position.
-    pub(crate) is_position_hidden: bool,
     /// The topic on which a permission could not be tested.
     pub(crate) untested_topic: Option<String>,
     pub(crate) findings: Vec<Finding>,

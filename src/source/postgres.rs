@@ -10,6 +10,7 @@
 mod age;
 mod connect;
 mod database;
+mod directory;
 mod error;
 pub(crate) mod findings;
 mod heartbeat;

@@ -3,6 +3,7 @@
 mod catalog;
 mod coarse_order;
 mod creation_time;
+pub(crate) mod directory;
 mod fetch_size;
 mod ordered_batch;
 mod reader;

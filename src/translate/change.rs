@@ -2,6 +2,7 @@
 
 mod format;
 mod key;
+mod message;
 mod row_struct;
 #[cfg(test)]
 mod tests;
@@ -19,6 +20,7 @@ use crate::router::{ConnectRecord, ENVELOPE_SUFFIX, Part, RecordHeader};
 use format::EnvelopeFormat;
 pub(super) use key::ChangeKey;
 pub(crate) use key::excluded_key_column;
+pub(super) use message::MessageFormat;
 use row_struct::{RowStruct, RowVersion, is_listed};
 
 /// The header of a key change's delete and tombstone.

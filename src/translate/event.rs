@@ -42,6 +42,7 @@ impl EventTranslator {
                 let id = event_id(table, row).map(|id| String::from_utf8_lossy(id).into_owned());
                 (id, Outbox::Table(table.name.clone()))
             }
+            Event::Message(message) if self.unrouted_messages.is_some() => (None, message.outbox()),
             Event::Message(message) => {
                 let id = self.messages.as_ref()?.event_id(message);
                 (id, message.outbox())

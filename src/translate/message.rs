@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::TranslatorConfig;
 use super::event_router::{EventField, EventRouter, OutboxEvent};
+use super::event_row::ReplicationOrigin;
 use super::numeric::validate_partition;
 use super::pipeline::Pipeline;
 use super::problem::{EventProblem, MessageProblem, TranslationFailure};
@@ -22,11 +23,13 @@ use crate::router::{
     SelectorError, TransformChain, message_value,
 };
 
-/// A logical decoding message whose content is an event encoded as a JSON object.
+/// A logical decoding message. For the router, its content is an event encoded as a JSON object.
 pub(crate) struct EventMessage<'a> {
     /// The message prefix, which identifies the intended consumer.
     pub(crate) prefix: &'a str,
     pub(crate) content: &'a [u8],
+    /// The node on which the transaction was first made, if it was replicated to this one.
+    pub(crate) origin: Option<Arc<ReplicationOrigin>>,
 }
 
 /// An outbox without a table. Its messages are written by `pg_logical_emit_message` and decoded by

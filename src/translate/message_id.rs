@@ -4,11 +4,13 @@ use std::collections::HashMap;
 use std::hash::BuildHasher;
 use std::time::Instant;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use openssl::sha::Sha256;
 
-use super::{ChangePart, Event, EventRow, EventTranslator, Operation, Position};
+use super::{ChangePart, Event, EventMessage, EventRow, EventTranslator, Operation, Position};
 use crate::model::finding::Finding;
-use crate::model::{Header, Outbox, RateLimit, Relation, TopicName, TypeOid, Value, advice};
+use crate::model::{Header, Outbox, RateLimit, Relation, TopicName, TypeOid, Value};
 use crate::router::{ID_HEADER, MessageId};
 
 /// At least this many IDs are remembered, and at most twice as many, which takes about 2 MB.
@@ -46,6 +48,10 @@ impl MessageIds {
             return Some(&self.digest);
         }
         let id = headers.iter().find(|it| it.name == ID_HEADER)?.value?;
+        if self.source == MessageId::Default && !is_random(id) {
+            return Some(&self.digest);
+        }
+
         if self.recent.is_conflict((topic, id), &self.digest)
             && let Some(count) = self.log_limit.check(Instant::now())
         {
@@ -103,6 +109,34 @@ impl MessageIds {
                 .chain(values),
         );
     }
+
+    /// Computes the digest of a message without the router, which has no ID and can be repeated.
+    fn set_message(&mut self, message: &EventMessage<'_>, position: Position) {
+        self.shares_event_id = true;
+
+        let place = position.lsn.offset().to_be_bytes();
+        let parts = [message.prefix.as_bytes(), place.as_slice(), message.content];
+        self.set_digest(parts.into_iter());
+    }
+}
+
+/// Returns whether an ID looks like a UUID, a ULID or the like, which no other table or service uses.
+fn is_random(header: &[u8]) -> bool {
+    /// The length of the shortest common form, an XID.
+    const MIN_CHARS: usize = 20;
+
+    let Some(id) = Header::decode_text(header) else {
+        return false;
+    };
+    let is_token = id.len() >= MIN_CHARS
+        && id.bytes().all(|byte| byte.is_ascii_alphanumeric())
+        && id.bytes().any(|byte| byte.is_ascii_alphabetic());
+    // A header has a binary column, such as MySQL's usual one for a UUID, in Base64.
+    let is_binary_uuid = || {
+        let bytes = STANDARD.decode(id.as_bytes());
+        bytes.is_ok_and(|bytes| bytes.len() == size_of::<uuid::Bytes>())
+    };
+    is_token || uuid::Uuid::try_parse(&id).is_ok() || is_binary_uuid()
 }
 
 /// Hashes of the most recent message IDs and of their events' digests.
@@ -135,27 +169,21 @@ impl EventTranslator {
         }
     }
 
-    /// Returns a warning if the table's event IDs are numbers, which other outboxes use as well.
+    /// Says that digests take the place of the table's event IDs, unless these are certainly UUIDs.
     pub(crate) fn check_message_ids(&self, relation: &Relation) -> Option<Finding> {
         let ids = self.addressing.message_ids.as_ref();
         ids.filter(|ids| ids.source == MessageId::Default)?;
         let plan = self.router_plan(relation)?;
         let column = relation.columns.get(plan.id_column())?;
-        let numbers = [
-            TypeOid::INT2,
-            TypeOid::INT4,
-            TypeOid::INT8,
-            TypeOid::NUMERIC,
-        ];
-        numbers.contains(&column.type_oid).then(|| {
-            Finding::warning(
-                format!(
-                    "The message ids of table {} are the numbers in column '{}'. If another table or service \
-                     sends the same numbers to a queue or topic with duplicate detection, Service Bus drops events.",
-                    relation.table, column.name
-                ),
-                advice(MessageId::ADVICE),
-            )
+        (column.type_oid != TypeOid::UUID).then(|| {
+            Finding::ok(format!(
+                "An event of table {} gets a digest as its message id, unless column '{}' has a UUID or a \
+                 similar random id. Its own id is then in the application property id. If no two events in a queue \
+                 or topic have the same id, {}=event keeps it as the message id.",
+                relation.table,
+                column.name,
+                MessageId::OPTION
+            ))
         })
     }
 
@@ -169,6 +197,11 @@ impl EventTranslator {
             && let Some(table) = self.tables.unrouted(change.relation)
         {
             return ids.set_change(&table.name.to_string(), change, position);
+        }
+        if let Event::Message(message) = event
+            && self.unrouted_messages.is_some()
+        {
+            return ids.set_message(message, position);
         }
         ids.shares_event_id = false;
 
@@ -227,6 +260,35 @@ mod tests {
             let ids = records.map(to_id);
             assert_eq!(ids, records.map(to_id));
             assert_eq!(std::collections::BTreeSet::from(ids).len(), records.len());
+        }
+    }
+
+    #[test]
+    fn by_default_only_a_random_event_id_is_the_message_id() {
+        let topic = TopicName::new("orders").unwrap();
+        for (id, is_kept) in [
+            ("7", false),
+            ("\"7\"", false),
+            (r#"{"schema":{"type":"int64"},"payload":7}"#, false),
+            ("order-000000000000000007", false),
+            ("18446744073709551001", false),
+            ("aa84a4ca-f9ae-43ad-aa4a-9c0c474909eb", true),
+            ("\"AA84A4CA-F9AE-43AD-AA4A-9C0C474909EB\"", true),
+            ("01ARZ3NDEKTSV4RRFFQ69G5FAV", true),
+            ("qoSkyvmuQ62qSpwMR0kJ6w==", true),
+            ("AAAAAAAAAAc=", false),
+        ] {
+            let headers = [Header {
+                name: ID_HEADER,
+                value: Some(id.as_bytes()),
+            }];
+            let keeps = |source| {
+                let mut ids = MessageIds::new(source, "shop");
+                ids.current(&topic, &headers).is_none()
+            };
+
+            assert_eq!(keeps(MessageId::Default), is_kept, "{id}");
+            assert!(keeps(MessageId::Event) && !keeps(MessageId::Digest), "{id}");
         }
     }
 

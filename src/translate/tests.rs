@@ -305,6 +305,7 @@ fn logical_message_fields_act_as_columns() {
         let message = Event::Message(EventMessage {
             prefix: "outbox",
             content: content.as_bytes(),
+            origin: None,
         });
         assert_eq!(
             describe(&mut translator(field_config()), &message),
@@ -345,6 +346,7 @@ fn logical_message_fields_fill_templates() {
     let message = Event::Message(EventMessage {
         prefix: "outbox",
         content: br#"{"id":7,"kind":"paid","content":{"a": 1}}"#,
+        origin: None,
     });
     for (value, expected) in [
         (

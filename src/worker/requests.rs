@@ -12,8 +12,8 @@ use super::records::Update;
 use super::store::StoredConnector;
 use super::{Shared, State};
 use crate::config::{
-    ConfigErrors, Connector, OPTIONS, Section, Status, is_registrable, is_secret_override,
-    mask_secrets,
+    ConfigErrors, Connector, OPTIONS, Section, Status, find_new_address, is_registrable,
+    is_secret_override, mask_secrets,
 };
 use crate::model::finding::Severity;
 use crate::model::{HIDDEN_VALUE, Problem, SubmittedConfig, TargetState, scale_interval};
@@ -104,7 +104,8 @@ impl Shared {
             (ConnectorChange::Replace(config), _) => (config, None),
             (_, None) => return Err(Refusal::NotFound),
             (ConnectorChange::Patch(patch), Some(stored)) => {
-                let mut config = stored.config.clone();
+                // The secrets that a patch keeps are subject to the same check as those that it names.
+                let mut config = mask_secrets(&stored.config);
                 config.retain(|key, _| !patch.contains_key(key));
                 config.extend(
                     patch
@@ -167,15 +168,31 @@ fn shutting_down<T>() -> Result<T, Refusal> {
 }
 
 /// Replaces each masked value with the stored one, so that a response can be sent back.
+///
+/// # Errors
+/// Fails if no value is stored, or if one would go to a new address.
 fn unmask(
     mut config: SubmittedConfig,
     stored: Option<&StoredConnector>,
 ) -> Result<SubmittedConfig, Refusal> {
+    let mut kept = Vec::new();
     for (key, text) in config.iter_mut().filter(|(_, text)| *text == HIDDEN_VALUE) {
         let secret = stored.and_then(|stored| stored.config.get(key));
         let message = "the value is the mask of a secret, and none is stored for this connector; \
                        specify the actual value";
         text.clone_from(secret.ok_or_else(|| Refusal::invalid(key, message))?);
+        kept.push(key.clone());
+    }
+
+    for key in &kept {
+        let address = stored.and_then(|stored| find_new_address(&stored.config, &config, key));
+        if let Some(address) = address {
+            let message = format!(
+                "the stored value cannot be kept, because {address} changes; specify the actual value in \
+                 the same request"
+            );
+            return Err(Refusal::invalid(key, message));
+        }
     }
     Ok(config)
 }

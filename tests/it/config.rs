@@ -5,5 +5,6 @@ mod deployments;
 mod formats;
 mod secret_rotation;
 mod startup_errors;
+mod tls;
 mod validation;
 mod vectors;

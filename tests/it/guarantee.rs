@@ -28,6 +28,7 @@ pub mod relay;
 pub mod source;
 mod states;
 mod stored_order;
+mod unlisted;
 mod visibility;
 pub mod writer;
 
@@ -60,6 +61,11 @@ cells! {
     first_start::snapshot_is_interrupted {
         wal: runs Wal::new(Publication::OfOutboxes),
         binlog: runs Binlog::shared(Topic),
+        change_tables: cannot "The connector takes no snapshot. It starts from the oldest change.",
+    }
+    first_start::rows_of_an_interrupted_snapshot_are_deleted {
+        wal: runs Wal::routed(),
+        binlog: runs Binlog::shared(Table),
         change_tables: cannot "The connector takes no snapshot. It starts from the oldest change.",
     }
 

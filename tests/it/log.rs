@@ -52,5 +52,6 @@ mod standbys;
 mod takeover;
 pub mod tenants;
 mod timeouts;
+mod unread_slot;
 mod unsent;
 mod wanted_operations;

@@ -4,6 +4,7 @@ mod authentication;
 mod connecting;
 mod poolers;
 mod privileges;
+mod refused_functions;
 mod sql_files;
 mod tls;
 mod versions;

@@ -93,6 +93,7 @@ def check_reports_a_read_only_key(fixture: Fixture) -> None:
 def backlog_is_sent_in_order_and_marked_within_a_budget(fixture: Fixture) -> None:
     # The budget also makes the pages smaller than the backlog.
     fixture.options |= {f"{CONTROL}.enabled": "true", f"{CONTROL}.targetThroughput": "150", f"{CONTROL}.priorityLevel": "Low"}
+    fixture.options["outboxd.poll.keep.days"] = "7"
     events = make_events(80, 5)
     fixture.create_outbox(events[::-1])
     fixture.deliver(fixture.start(), events)

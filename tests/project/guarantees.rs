@@ -17,7 +17,13 @@ const SOURCES: &[(&str, &[&str])] = &[
 const SCENARIOS_BY_ROW: &[(&str, &[&str])] = &[
     ("broker is unavailable", &["broker_is_away"]),
     ("second process", &["file_is_copied"]),
-    ("snapshot is interrupted", &["snapshot_is_interrupted"]),
+    (
+        "snapshot is interrupted",
+        &[
+            "snapshot_is_interrupted",
+            "rows_of_an_interrupted_snapshot_are_deleted",
+        ],
+    ),
     (
         "missing, misspelt or unreadable",
         &[
@@ -26,6 +32,7 @@ const SCENARIOS_BY_ROW: &[(&str, &[&str])] = &[
             "missing_privilege_is_granted",
         ],
     ),
+    ("One of several listed names", &["listed_name_is_misspelt"]),
     (
         "created after a start",
         &["table_comes_later_without_snapshot"],

@@ -20,6 +20,7 @@ const SELECT_CHECKS: &str = "SELECT COL_NAME(parent_object_id, parent_column_id)
 const COUNT_TRIGGERS: &str =
     "SELECT COUNT(*) FROM sys.triggers WHERE parent_id = OBJECT_ID(@P1) AND is_disabled = 0";
 const SELECT_STORAGE: &str = "SELECT SUM(a.used_pages), MAX(p.partition_number) FROM sys.partitions AS p JOIN sys.allocation_units AS a ON a.container_id = p.partition_id WHERE p.object_id = OBJECT_ID(@P1) AND p.index_id IN (0, 1)";
+const SELECT_ACTIVITY: &str = "SELECT SUM(a.used_pages), (SELECT SUM(r.rows) FROM sys.partitions AS r WHERE r.object_id = OBJECT_ID(@P1) AND r.index_id IN (0, 1)) FROM sys.partitions AS p JOIN sys.allocation_units AS a ON a.container_id = p.partition_id WHERE p.object_id = OBJECT_ID(@P1) AND p.index_id IN (0, 1)";
 const SELECT_CLOCK: &str = "SELECT DATEDIFF_BIG(second, '19700101', SYSUTCDATETIME()), DATEPART(TZOFFSET, SYSDATETIMEOFFSET())";
 const SELECT_TIME_ZONE: &str = "SELECT CURRENT_TIMEZONE()";
 const SELECT_TIME_ZONE_ID: &str = "SELECT CURRENT_TIMEZONE_ID()";
@@ -189,6 +190,13 @@ pub fn execute(state: &DatabaseState, sql: &str, values: &[Value]) -> StatementR
             Some(table) => vec![
                 Value::count(table.rows.len().div_ceil(8)),
                 number(table.partitions),
+            ],
+            None => vec![Value::Null, Value::Null],
+        }])],
+        SELECT_ACTIVITY => vec![ResultSet::from_rows(vec![match table {
+            Some(table) => vec![
+                Value::count(table.rows.len().div_ceil(8)),
+                Value::count(table.rows.len()),
             ],
             None => vec![Value::Null, Value::Null],
         }])],

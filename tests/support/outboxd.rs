@@ -39,6 +39,8 @@ pub struct Setup {
     pub ulimit: Option<&'static str>,
     /// A step that prepares the database for the configuration, before each command except `setup`.
     pub preparation: Option<Preparation>,
+    /// Whether the file may leave its converters open. Otherwise it says that it has none.
+    pub omits_converters: bool,
     services: Services,
 }
 
@@ -128,6 +130,7 @@ impl Setup {
             environment: Vec::new(),
             ulimit: None,
             preparation: None,
+            omits_converters: false,
             services,
         }
     }
@@ -161,6 +164,30 @@ impl Setup {
         let admin = format!("postgres://postgres:postgres@localhost:{port}/{name}");
         let output = self.run_command("setup", &["--apply", "--as", &admin]);
         output.assert_exit(0, &[]);
+    }
+
+    /// Asserts that `check` and `run` refuse a first start that would have to guess.
+    #[track_caller]
+    pub fn assert_refuses_guess(&self, reason: &str) {
+        const REFUSAL: &str = "A first start does not guess";
+        let check = self.run_command("check", &[]);
+        check.assert_exit(3, &[reason, REFUSAL]);
+
+        let (code, log) = self.run_until_exit();
+        assert_eq!(code, 3, "{log}");
+        assert!(log.contains(REFUSAL), "{log}");
+    }
+
+    /// Asserts that the connector could not start without its converters.
+    #[track_caller]
+    pub fn assert_needs_converters(&mut self) {
+        let complete = self.connector.clone();
+        self.connector.retain(|key, _| !key.ends_with(".converter"));
+        self.omits_converters = true;
+        self.assert_refuses_guess("no converter is specified");
+
+        self.connector = complete;
+        self.omits_converters = false;
     }
 
     /// Uses the production timer intervals instead of the shortened ones.
@@ -211,6 +238,28 @@ impl Setup {
         self.dir.join(CONNECTOR_FILE)
     }
 
+    /// Adds an empty value for each converter that nothing selects, because a first start needs a choice.
+    fn with_converters(&self, connector: &Map<String, Value>) -> Map<String, Value> {
+        let mut connector = connector.clone();
+        let mut variables = self.environment.iter().map(|(name, _)| name.as_str());
+        let has_other_worker = self.arguments.iter().any(|argument| argument == "--worker")
+            || variables.any(|name| name.ends_with("CONVERTER") || name == "BOOTSTRAP_SERVERS");
+        if self.omits_converters
+            || has_other_worker
+            || connector.contains_key("outboxd.source.mode")
+        {
+            return connector;
+        }
+
+        for key in ["key.converter", "value.converter"] {
+            let mut lines = self.worker.iter().flat_map(|worker| worker.lines());
+            if !lines.any(|line| line.trim_start().starts_with(&format!("{key}="))) {
+                connector.entry(key).or_insert_with(|| "".into());
+            }
+        }
+        connector
+    }
+
     /// Writes the configuration files and builds the command line.
     fn build_command(&self, subcommand: &[&str]) -> Command {
         if let Some(prepare) = self
@@ -222,7 +271,7 @@ impl Setup {
         }
         let write = |file: &str, name: &str, connector: &Map<String, Value>| {
             let path = self.dir.join(file);
-            let content = json!({"name": name, "config": connector});
+            let content = json!({"name": name, "config": self.with_converters(connector)});
             std::fs::write(&path, content.to_string()).expect("write the connector file");
             path
         };

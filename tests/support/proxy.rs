@@ -28,6 +28,8 @@ pub enum Fault {
     /// Close the server side without notifying the client, as when a firewall loses power. The
     /// client's writes succeed, but it never receives data. This fault cannot be cleared.
     HalfOpen,
+    /// Forward nothing more, not even the end of the connection. This fault cannot be cleared.
+    Silent,
     /// Limit each direction to the given number of bytes per second.
     Throttled(u32),
     /// Delay each piece of the server's data.
@@ -74,6 +76,15 @@ struct ProxyState {
     accepted: AtomicUsize,
     connection_limit: AtomicUsize,
     refused: AtomicUsize,
+    silent: Mutex<Vec<SilentLink>>,
+}
+
+/// A connection that has gone [silent](Fault::Silent).
+#[derive(Debug, Clone, Copy)]
+pub struct SilentLink {
+    /// The port that the server sees as its client's.
+    pub port: u16,
+    pub is_closed_by_client: bool,
 }
 
 /// A handle to one proxied connection.
@@ -102,6 +113,7 @@ impl Proxy {
             accepted: AtomicUsize::new(0),
             connection_limit: AtomicUsize::new(usize::MAX),
             refused: AtomicUsize::new(0),
+            silent: Mutex::default(),
         });
         let accept_task = tokio::spawn(accept(listener, Arc::clone(&shared)));
         Self {
@@ -178,6 +190,10 @@ impl Proxy {
         links.clone()
     }
 
+    pub fn silent_links(&self) -> Vec<SilentLink> {
+        lock(&self.shared.silent).clone()
+    }
+
     /// Returns the total number of accepted connections.
     pub fn accepted_count(&self) -> usize {
         self.shared.accepted.load(Ordering::Relaxed)
@@ -218,7 +234,7 @@ async fn accept(listener: TcpListener, shared: Arc<ProxyState>) {
         let (sender, receiver) = watch::channel(fault);
         lock(&shared.links).push(Link { fault: sender });
         let filter = lock(&shared.filter).clone();
-        tokio::spawn(serve(client, target, receiver, shared.framing, filter));
+        tokio::spawn(serve(client, target, receiver, Arc::clone(&shared), filter));
     }
 }
 
@@ -227,13 +243,14 @@ enum CloseReason {
     Closed,
     Reset,
     HalfOpen,
+    Silent,
 }
 
 async fn serve(
     mut client: TcpStream,
     target: Option<String>,
     mut fault: watch::Receiver<Fault>,
-    framing: Framing,
+    shared: Arc<ProxyState>,
     filter: Option<StatementFilter>,
 ) {
     let is_rejected = *fault.borrow() == Fault::Cut;
@@ -246,7 +263,7 @@ async fn serve(
         return;
     };
     let _ = (client.set_nodelay(true), server.set_nodelay(true));
-    match forward(&mut client, &mut server, &mut fault, framing, filter).await {
+    match forward(&mut client, &mut server, &mut fault, shared.framing, filter).await {
         CloseReason::Closed => {}
         CloseReason::Reset => {
             let _ = (client.set_zero_linger(), server.set_zero_linger());
@@ -256,7 +273,29 @@ async fn serve(
             let _ = fault.wait_for(|fault| *fault == Fault::Cut).await;
             let _ = client.set_zero_linger();
         }
+        CloseReason::Silent => {
+            let port = server.local_addr().expect("get the local address").port();
+            let discard = discard_requests(&mut client, port, &shared);
+            tokio::select! {
+                () = discard => {}
+                _ = fault.wait_for(|fault| *fault == Fault::Cut) => {}
+            }
+        }
     }
+}
+
+/// Records a silent connection, and whether its client has closed it. Never returns.
+async fn discard_requests(client: &mut TcpStream, port: u16, shared: &ProxyState) {
+    lock(&shared.silent).push(SilentLink {
+        port,
+        is_closed_by_client: false,
+    });
+
+    let _ = tokio::io::copy(client, &mut tokio::io::sink()).await;
+    for link in lock(&shared.silent).iter_mut() {
+        link.is_closed_by_client |= link.port == port;
+    }
+    std::future::pending().await
 }
 
 async fn forward(
@@ -290,16 +329,19 @@ async fn forward(
         }
     };
     let both = async { tokio::try_join!(requests, downstream.run(from_server, to_client)) };
-    let broken = fault.wait_for(|fault| matches!(fault, Fault::Cut | Fault::HalfOpen));
+    let broken =
+        fault.wait_for(|fault| matches!(fault, Fault::Cut | Fault::HalfOpen | Fault::Silent));
     tokio::select! {
         biased;
         fault = broken => match fault.as_deref() {
             Ok(Fault::HalfOpen) => CloseReason::HalfOpen,
+            Ok(Fault::Silent) => CloseReason::Silent,
             // An error means that the proxy was dropped.
             _ => CloseReason::Reset,
         },
         result = both => match result {
             Ok(_) => CloseReason::Closed,
+            Err(error) if error.kind() == statements::SILENCE => CloseReason::Silent,
             Err(_) => CloseReason::Reset,
         },
     }

@@ -1,4 +1,5 @@
-//! Records the statements that outboxd sends to a proxy or a mock, and decides which are refused.
+//! Records the statements that outboxd sends to a proxy or a mock, and decides which are refused,
+//! and at which a proxy for PostgreSQL goes silent.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -6,12 +7,21 @@ use std::sync::{Arc, Mutex, MutexGuard};
 pub const REFUSAL: &str = "refused_by_the_test";
 
 type Rule = Box<dyn Fn(&str) -> bool + Send>;
+type SilenceRule = Box<dyn FnMut(&str) -> bool + Send>;
 
 #[derive(Clone, Default)]
 pub struct StatementFilter(Arc<Mutex<FilterState>>);
 
+/// The first message that a silent proxy does not forward.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Loss {
+    Request,
+    Response,
+}
+
 #[derive(Default)]
 struct FilterState {
+    silence: Option<(SilenceRule, Loss)>,
     rule: Option<Rule>,
     statements: Vec<String>,
     refused_count: usize,
@@ -35,6 +45,18 @@ impl StatementFilter {
             rule: Some(Box::new(rule)),
             ..FilterState::default()
         };
+    }
+
+    /// Silences the connection of the first statement that meets this rule.
+    pub fn silence_once(&self, loss: Loss, rule: impl FnMut(&str) -> bool + Send + 'static) {
+        self.state().silence = Some((Box::new(rule), loss));
+    }
+
+    /// Returns what is lost if the statement silences its connection.
+    pub fn silences(&self, statement: &str) -> Option<Loss> {
+        let mut state = self.state();
+        let silence = state.silence.take_if(|(rule, _)| rule(statement));
+        silence.map(|(_, loss)| loss)
     }
 
     /// Ends the refusals and the recording, and returns the recorded statements.

@@ -1,5 +1,6 @@
 # A replacement for a Kafka Connect cluster, which runs the connectors in that cluster's config topic.
 #
+#   kubectl create secret generic outboxd-http --from-literal=token="$(openssl rand -hex 32)"
 #   helm install outboxd docker/helm/outboxd -f docker/helm/examples/worker.yaml
 image:
   repository: registry.example/outboxd
@@ -19,3 +20,5 @@ worker:
 http:
   port: 8083
   registration: true
+  # Without a token, any client that reaches the pods could register connectors and skip events.
+  token: {secretName: outboxd-http}

@@ -13,7 +13,8 @@ use super::replay::send;
 use crate::cli::config_args::ConfigArgs;
 use crate::cli::{Exit, print_command_error, print_data, print_error, print_line, try_block_on};
 use crate::config::Connector;
-use crate::driver;
+use crate::driver::{self, UnlistedReport};
+use crate::model::finding::Severity;
 use crate::relay::{Audit, AuditAttempt, Gap, Selection, StoredGaps, recovery_command};
 use progress::with_progress;
 use report::{MissingList, format_counts, to_json};
@@ -69,11 +70,35 @@ impl AuditArgs {
     }
 
     async fn audit(&self, config: &Connector) -> anyhow::Result<Exit> {
+        let unlisted = driver::check_unlisted_tables(config).await;
+        let exit = Box::pin(self.audit_listed_tables(config, &unlisted)).await?;
+
+        // A table without rows hides nothing from an audit.
+        for finding in &unlisted.findings {
+            if finding.cause.is_some() || finding.severity == Severity::Unknown {
+                self.say(&format_args!("\nNot audited: {finding}."));
+            }
+        }
+
+        let is_incomplete = self.filter.is_all() && !unlisted.tables_with_rows.is_empty();
+        Ok(match exit {
+            Exit::Clean if is_incomplete => Exit::Failed,
+            exit => exit,
+        })
+    }
+
+    async fn audit_listed_tables(
+        &self,
+        config: &Connector,
+        unlisted: &UnlistedReport,
+    ) -> anyhow::Result<Exit> {
         let mut missing = MissingList::new(self.limit, self.ids_to.as_ref())?;
         let driver = driver::select(config);
         if let Some(argument) = &self.gap {
             return match driver.gaps() {
-                Ok(stored) => Box::pin(self.audit_gap(config, stored, argument, missing)).await,
+                Ok(stored) => {
+                    Box::pin(self.audit_gap(config, stored, argument, missing, unlisted)).await
+                }
                 Err(error) => Ok(print_command_error(&error)),
             };
         }
@@ -101,14 +126,14 @@ impl AuditArgs {
             && !is_loss_expected
             && !with_progress(Box::pin(audit.has_any_match(&events))).await?
         {
-            self.print_result(config, &audit, missing, None)?;
+            self.print_result(config, &audit, missing, unlisted, None)?;
             let message = "nothing was sent, because no row has a record, and no gap explains that\n\
                            If the events went elsewhere, correct the topic or the brokers in the file.\n\
                            If they are all missing indeed, add --send-unmatched.";
             return Ok(print_error(&message, Exit::Failed));
         }
 
-        self.print_result(config, &audit, missing, None)?;
+        self.print_result(config, &audit, missing, unlisted, None)?;
         match (self.repair(config, audit).await?, driver.gaps()) {
             (Exit::Clean, Ok(stored)) if self.filter.is_all() => {
                 Box::pin(self.check_open_gaps(config, stored)).await
@@ -129,12 +154,19 @@ impl AuditArgs {
         config: &Connector,
         audit: &Audit,
         missing: MissingList,
+        unlisted: &UnlistedReport,
         gap: Option<&Gap>,
     ) -> anyhow::Result<()> {
         if self.json {
             let mut json = to_json(&config.name, audit, &missing);
             if let (Some(fields), Some(gap)) = (json.as_object_mut(), gap) {
                 fields.insert("gap".to_owned(), serde_json::to_value(gap.period())?);
+            }
+            if let Some(fields) = json.as_object_mut()
+                && !unlisted.tables_with_rows.is_empty()
+            {
+                let names = unlisted.tables_with_rows.iter().map(ToString::to_string);
+                fields.insert("unlisted_tables".to_owned(), names.collect());
             }
             print_data(&json);
         } else {
@@ -179,6 +211,7 @@ impl AuditArgs {
         stored: StoredGaps<'_>,
         argument: &str,
         mut missing: MissingList,
+        unlisted: &UnlistedReport,
     ) -> anyhow::Result<Exit> {
         let (gap, is_stored) = stored.find(argument).await?;
         let id = gap.id;
@@ -195,7 +228,7 @@ impl AuditArgs {
                 return Ok(print_error(&message, Exit::Failed));
             }
         };
-        self.print_result(config, &result.audit, missing, Some(&gap))?;
+        self.print_result(config, &result.audit, missing, unlisted, Some(&gap))?;
 
         let exit = self.repair(config, result.audit).await?;
         if let Some(doubt) = result.doubt {

@@ -9,45 +9,43 @@ use crate::infer::dialect::SqlFlavour;
 use crate::model::finding::Finding;
 use crate::model::{ErrorClass, Relation};
 use crate::relay::findings::LargeObjectColumn;
+use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::survey::MySqlSurveyor;
 use crate::source::poll::interface::PollSource;
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::table::survey::{SAMPLE_ROWS, Surveyor, TableSurvey};
 use crate::source::{DatabaseError, postgres, sqlserver};
+use crate::tls::TlsMode;
 
 /// The maximum number of searches for rows that the ends of the table do not have.
 const MAX_SEARCHES: usize = 3;
 
-/// Connects, or explains the failure.
+/// Why an attempt to connect failed.
+enum ConnectFailure {
+    /// A weaker TLS mode may work.
+    Tls(Finding),
+    Login(Finding),
+    Unsupported(String),
+}
+
+/// Connects with the first of `tls_modes` that works, and returns that mode too. Without any, uses the
+/// configured one. An error explains the failure.
 pub(super) async fn connect(
     config: &Connector,
     url: &DatabaseUrl,
-) -> Result<Box<dyn Surveyor>, String> {
-    let finding = match config {
-        Connector::Postgres(config) => {
-            match postgres::Database::connect_with(
-                &config.source,
-                postgres::Backend::for_polling(&config.source.mapping),
-            )
-            .await
-            {
-                Ok(database) => return Ok(Box::new(database)),
-                Err(error) if error.is_unsupported_version() => return Err(error.to_string()),
-                Err(error) => diagnose_login(&error, &config.source),
-            }
-        }
-        Connector::SqlServer(config) => match sqlserver::Database::connect(&config.source).await {
-            Ok(database) => return Ok(Box::new(database)),
-            Err(error) => config.source.diagnose(&error, error.class()),
-        },
-        Connector::MySql(config) => match MySqlSurveyor::connect(&config.source).await {
-            Ok(surveyor) => return Ok(Box::new(surveyor)),
-            Err(error) => config.source.diagnose(&error, error.class()),
-        },
-        _ => {
-            return Err("--database does not name a SQL database".to_owned());
+    tls_modes: &[TlsMode],
+) -> Result<(Box<dyn Surveyor>, Option<TlsMode>), String> {
+    let mut remaining = tls_modes.iter().copied().peekable();
+    let finding = loop {
+        let tls_mode = remaining.next();
+        match Box::pin(attempt(config, tls_mode)).await {
+            Ok(surveyor) => return Ok((surveyor, tls_mode)),
+            Err(ConnectFailure::Tls(_)) if remaining.peek().is_some() => {}
+            Err(ConnectFailure::Tls(finding) | ConnectFailure::Login(finding)) => break finding,
+            Err(ConnectFailure::Unsupported(message)) => return Err(message),
         }
     };
+
     Err(match url.password {
         Some(_) => finding.to_string(),
         None => format!(
@@ -55,6 +53,63 @@ pub(super) async fn connect(
             url.password_variable()
         ),
     })
+}
+
+/// Connects once. `tls_mode` replaces the configured mode, which reloading the options would restore.
+async fn attempt(
+    config: &Connector,
+    tls_mode: Option<TlsMode>,
+) -> Result<Box<dyn Surveyor>, ConnectFailure> {
+    let (finding, is_about_tls) = match config {
+        Connector::Postgres(config) => {
+            let mut options = config.source.options.clone();
+            if let Some(mode) = tls_mode {
+                options.tls.mode = postgres::SslMode::from_mode(mode);
+                options.renewal = None;
+            }
+
+            let backend = postgres::Backend::for_polling(&config.source.mapping);
+            match postgres::Database::connect_with(&options, backend).await {
+                Ok(database) => return Ok(Box::new(database)),
+                Err(error) if error.is_unsupported_version() => {
+                    return Err(ConnectFailure::Unsupported(error.to_string()));
+                }
+                Err(error) => (
+                    diagnose_login(&error, &options),
+                    error.is_encryption_mismatch(),
+                ),
+            }
+        }
+        Connector::SqlServer(config) => match sqlserver::Database::connect(&config.source).await {
+            Ok(database) => return Ok(Box::new(database)),
+            Err(error) => (config.source.diagnose(&error, error.class()), false),
+        },
+        Connector::MySql(config) => {
+            let mut options = config.source.options.clone();
+            if let Some(mode) = tls_mode {
+                options.tls.mode = mode;
+                options.renewal = None;
+            }
+
+            match MySqlSurveyor::connect(&options).await {
+                Ok(surveyor) => return Ok(Box::new(surveyor)),
+                Err(error) => (
+                    config.source.diagnose(&error, error.class()),
+                    matches!(error, MySqlError::Tls { .. }),
+                ),
+            }
+        }
+        _ => {
+            let message = "--database does not name a SQL database";
+            return Err(ConnectFailure::Unsupported(message.to_owned()));
+        }
+    };
+
+    if is_about_tls {
+        Err(ConnectFailure::Tls(finding))
+    } else {
+        Err(ConnectFailure::Login(finding))
+    }
 }
 
 /// Describes and samples a table. Also returns a note if the sample is incomplete.

@@ -10,6 +10,7 @@ use crate::config::{
 };
 use crate::infer::dialect::SqlFlavour;
 use crate::source::mysql::options::MySqlOptions;
+use crate::tls::{TlsRequest, UnsupportedTls};
 
 /// The parameters that stand for a part of the URL.
 const URL_PARAMETERS: [&str; 5] = ["user", "password", "dbname", "host", "port"];
@@ -29,8 +30,10 @@ pub(super) struct DatabaseUrl {
     pub(super) user: String,
     pub(super) database: String,
     pub(super) password: Option<SecretString>,
-    /// Further options, such as those for TLS.
+    /// SQL Server's further options.
     pub(super) options: Vec<(&'static str, String)>,
+    /// The TLS settings for PostgreSQL and MySQL.
+    pub(super) tls: TlsRequest,
 }
 
 /// An invalid `--database` URL. Messages never include the URL, which may contain a password.
@@ -48,6 +51,8 @@ pub(super) enum DatabaseUrlError {
     Jdbc(#[from] ConnectionStringError),
     #[error("--database is invalid: {0}; use a URL such as {MYSQL_EXAMPLE}?sslMode=REQUIRED")]
     MySql(&'static str),
+    #[error("{0}; correct or remove it")]
+    Tls(#[from] UnsupportedTls),
 }
 
 impl DatabaseUrl {
@@ -56,13 +61,23 @@ impl DatabaseUrl {
         let missing = |part| DatabaseUrlError::Missing(part, MYSQL_EXAMPLE);
         Ok(Self {
             dialect: SqlFlavour::MySql,
-            options: Vec::from_iter(url.tls_option()),
+            options: Vec::new(),
+            tls: url.tls,
             host: url.host.unwrap_or_else(|| "localhost".to_owned()),
             port: url.port.or(Some(MySqlOptions::DEFAULT_PORT)),
             user: url.user.ok_or(missing("user"))?,
             database: url.database.ok_or(missing("database"))?,
             password: url.password.map(SecretString::from),
         })
+    }
+
+    /// Fills in the TLS settings that the URL leaves to libpq's variables.
+    pub(super) fn with_tls_variables(mut self) -> Result<Self, DatabaseUrlError> {
+        if self.dialect == SqlFlavour::Postgres {
+            let read = |name: &str| std::env::var(name).ok();
+            self.tls = self.tls.with_postgres_variables(read)?;
+        }
+        Ok(self)
     }
 
     /// Returns the environment variable from which the database's own client reads the password.
@@ -110,6 +125,12 @@ impl FromStr for DatabaseUrl {
             ),
         };
         let is_postgres = dialect == SqlFlavour::Postgres;
+        let tls = match text.split_once('?') {
+            Some((_, query)) if is_postgres => TlsRequest::from_query(query)?.0,
+            // tokio-postgres also parses `key=value` pairs, whose TLS settings would be lost.
+            _ if is_postgres && !text.contains("://") => return Err(DatabaseUrlError::Invalid),
+            _ => TlsRequest::default(),
+        };
 
         let (base, parameters) = match text.split_once(';') {
             // A URL's password can have a semicolon too.
@@ -167,6 +188,7 @@ impl FromStr for DatabaseUrl {
                 .get_password()
                 .map(|password| String::from_utf8_lossy(password).into_owned().into()),
             options,
+            tls,
         })
     }
 }
@@ -184,9 +206,7 @@ fn split_url(text: &str, is_postgres: bool) -> Result<(&str, Parameters), Databa
                 let unknown = || DatabaseUrlError::UnknownParameter(format!("{name:?}"));
                 name_property(property.ok_or_else(unknown)?)
             }
-            None if name == "sslmode" => "database.sslmode",
-            None if name == "sslrootcert" => "database.sslrootcert",
-            // Ignore other parameters, such as application_name: outboxd sets its own.
+            // Those for TLS have been read, and outboxd sets the others itself.
             None => continue,
         };
         parameters.push((name, value));
@@ -310,12 +330,6 @@ mod tests {
                 "{text}"
             );
         }
-        let (_, _, tls) = parse("postgres://a@db/c?sslmode=verify-full&sslrootcert=/ca.pem");
-        let expected = [
-            ("database.sslmode", "verify-full".to_owned()),
-            ("database.sslrootcert", "/ca.pem".to_owned()),
-        ];
-        assert_eq!(tls, expected);
         let (_, _, tls) = parse("sqlserver://a@db/c?TrustServerCertificate=true");
         assert_eq!(tls, [("driver.trustServerCertificate", "true".to_owned())]);
         let (_, _, options) = parse(r"jdbc:sqlserver://db\east;database=c;user=a;loginTimeout=30");
@@ -324,10 +338,35 @@ mod tests {
             ("driver.loginTimeout", "30".to_owned()),
         ];
         assert_eq!(options, expected);
-        let (_, _, tls) = parse("mysql://a@db/c?ssl-mode=VERIFY_CA");
-        assert_eq!(tls, [("database.ssl.mode", "verify_ca".to_owned())]);
-        let (_, _, tls) = parse("jdbc:mariadb://db/c?user=a&sslMode=verify-full");
-        assert_eq!(tls, [("database.ssl.mode", "verify_identity".to_owned())]);
+    }
+
+    #[test]
+    fn tls_parameters_become_the_options_of_their_database() {
+        for (text, expected) in [
+            (
+                "postgres://a@db/c?sslMode=verify-full&sslrootcert=/ca.pem",
+                "database.sslmode=verify-full database.sslrootcert=/ca.pem",
+            ),
+            (
+                "postgres://a@db/c?sslcert=/c.pem&sslkey=/c.key",
+                "database.sslcert=/c.pem database.sslkey=/c.key",
+            ),
+            (
+                "mysql://a@db/c?ssl-mode=VERIFY_CA&ssl-ca=/ca.pem",
+                "database.ssl.mode=verify_ca database.ssl.truststore=/ca.pem",
+            ),
+            (
+                "jdbc:mariadb://db/c?user=a&sslMode=verify-full",
+                "database.ssl.mode=verify_identity",
+            ),
+        ] {
+            let url: DatabaseUrl = text.parse().unwrap();
+            let settings = crate::cli::init::tls::list_settings(url.dialect, &url.tls);
+            let lines = settings
+                .into_iter()
+                .map(|setting| format!("{}={}", setting.key, setting.value.unwrap()));
+            assert_eq!(Vec::from_iter(lines).join(" "), expected);
+        }
     }
 
     #[test]
@@ -347,8 +386,8 @@ mod tests {
                 DatabaseUrlError::UnknownParameter(r#""pasword""#.to_owned()),
             ),
             (
-                "mysql://app:S3cr3t@db/claims?requireSSL=true",
-                DatabaseUrlError::MySql("the URL has a TLS parameter other than sslMode"),
+                "user=app password=S3cr3t sslmode=require application_name=a",
+                DatabaseUrlError::Invalid,
             ),
         ] {
             let error = text.parse::<DatabaseUrl>().unwrap_err();

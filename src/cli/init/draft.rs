@@ -2,7 +2,7 @@
 
 use super::database_url::DatabaseUrl;
 use super::destination::Destination;
-use super::{Mode, summary};
+use super::{Mode, summary, tls};
 use crate::infer::dialect::SqlFlavour;
 use crate::infer::setting::{Basis, PLACEHOLDER, Setting};
 use crate::model::TableName;
@@ -94,6 +94,7 @@ impl ConfigDraft {
             "table.include.list",
             table_pattern(&table.to_string()),
         ));
+        settings.extend(tls::list_settings(url.dialect, &url.tls));
         if (mode, url.dialect) == (Mode::Log, SqlFlavour::Postgres) {
             settings.extend([
                 Setting::new("slot.name", slot_name(&connector)).explain(

@@ -21,6 +21,7 @@ const UNROUTABLE: &str = "An event that no queue receives waits for a binding, a
 // No message quotes the URL, in which a misplaced password could be anywhere.
 const INVALID: &str = "--brokers requires a URL such as amqp://user:password@host:5672/vhost, or amqp://user:password@host1,host2 for a cluster; in the user and password, write / as %2F, ? as %3F and # as %23";
 const SERVICE_BUS: &str = "--brokers names Azure Service Bus, but amqp:// and amqps:// select RabbitMQ; use sb://NAMESPACE.servicebus.windows.net or a connection string";
+const NO_TLS: &str = "the parameters of --brokers ask for TLS; use a URL that starts with amqps://";
 const NO_PASSWORD: &str =
     "--brokers names a user, but no password was provided: set RABBITMQ_PASSWORD";
 
@@ -52,6 +53,9 @@ impl RabbitMqConnection {
         let url = AmqpUrl::parse(&format!("{scheme}://{login}{location}")).map_err(|_| INVALID)?;
         if location.contains(".servicebus.") {
             return Err(SERVICE_BUS);
+        }
+        if !url.is_tls && AmqpUrl::asks_for_tls(query) {
+            return Err(NO_TLS);
         }
         let login = match (url.username, url.password.or(default_password)) {
             (Some(username), Some(password)) => Some((username, SecretString::from(password))),
@@ -139,6 +143,7 @@ mod tests {
             ("amqp://app:S3cr3t@a,amqp://app:S3cr3t@b", INVALID),
             ("amqps://mq?password=S3@cr3t", INVALID),
             ("amqp://app@mq", NO_PASSWORD),
+            ("amqp://mq?ssl=true", NO_TLS),
             ("amqps://rule:key@shop.servicebus.windows.net", SERVICE_BUS),
         ] {
             let error = RabbitMqConnection::parse(url, None).err();

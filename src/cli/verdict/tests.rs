@@ -93,8 +93,9 @@ fn provoke(cause: Cause) -> (Monitor, ConnectorStatus) {
         | Cause::SlotAbandoned
         | Cause::StateNotStored
         | Cause::StateExpired
-        | Cause::ExactlyOnceFallback
         | Cause::HoldingSlotLeft
+        | Cause::TableUnlisted
+        | Cause::RowsUnlisted
         | Cause::TableMissing => {
             status.set_standing_problems(cause, vec![problem.detail]);
         }
@@ -256,11 +257,11 @@ fn shipped_alerts_agree_on_every_cause() {
 #[tokio::test(start_paused = true)]
 async fn lasting_problem_is_repeated_at_the_rate_of_its_severity() {
     let (monitor, status) = provoke(Cause::EventRejected);
-    status.set_standing_problems(Cause::ExactlyOnceFallback, vec!["no permission".to_owned()]);
+    status.set_standing_problems(Cause::StateNotStored, vec!["no permission".to_owned()]);
     let log = log_during(&monitor, &status, Duration::from_secs(330)).await;
     let count = |cause: Cause| log.iter().filter(|it| it["cause"] == cause.name()).count();
     assert_eq!(
-        [Cause::EventRejected, Cause::ExactlyOnceFallback].map(count),
+        [Cause::EventRejected, Cause::StateNotStored].map(count),
         [5, 1]
     );
 
@@ -273,13 +274,59 @@ async fn lasting_problem_is_repeated_at_the_rate_of_its_severity() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn start_that_does_not_end_pages_unless_a_snapshot_is_running() {
-    for (is_snapshot, exit) in [(true, Exit::Clean), (false, Exit::Failed)] {
+async fn start_that_does_not_end_pages_unless_a_snapshot_is_progressing() {
+    for (is_snapshot, is_progressing, exit) in [
+        (true, true, Exit::Clean),
+        (true, false, Exit::Failed),
+        (false, false, Exit::Failed),
+    ] {
         let (monitor, status) = provoke(Cause::Starting);
         status.set_snapshot_running(is_snapshot);
-        log_during(&monitor, &status, Duration::from_secs(125)).await;
+        for done in 0..13 {
+            if is_progressing {
+                status.set_snapshot_progress(Some(SnapshotProgress { done, total: None }));
+            }
+            log_during(&monitor, &status, Duration::from_secs(50)).await;
+        }
         assert_eq!(ask(&monitor).exit(), exit);
+        assert_eq!(is_delivering(&monitor), is_progressing);
     }
+}
+
+fn is_delivering(monitor: &Monitor) -> bool {
+    let overview = serde_json::to_value(monitor.overview()).unwrap();
+    let connector = overview["connectors"][0].clone();
+    let activity: super::InstanceActivity = serde_json::from_value(connector).unwrap();
+    activity.is_delivering()
+}
+
+#[tokio::test(start_paused = true)]
+async fn snapshot_that_sorts_for_minutes_neither_delivers_nor_pages() {
+    let (monitor, status) = provoke(Cause::Starting);
+    status.set_snapshot_running(true);
+    log_during(&monitor, &status, Duration::from_secs(300)).await;
+
+    assert!(!is_delivering(&monitor));
+    assert_eq!(ask(&monitor).exit(), Exit::Clean);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rows_of_a_new_outbox_page_while_they_make_no_progress() {
+    let (monitor, status) = provoke(Cause::Starting);
+    status.report_streaming(None);
+    status.set_snapshot_progress(Some(SnapshotProgress {
+        done: 0,
+        total: None,
+    }));
+    log_during(&monitor, &status, Duration::from_secs(65)).await;
+    assert!(!is_delivering(&monitor));
+    assert_eq!(ask(&monitor).exit(), Exit::Clean);
+
+    log_during(&monitor, &status, Duration::from_secs(540)).await;
+    assert_eq!(ask(&monitor).to_json()["cause"], "start_blocked");
+
+    status.set_snapshot_progress(None);
+    assert_eq!(ask(&monitor).exit(), Exit::Clean);
 }
 
 #[test]

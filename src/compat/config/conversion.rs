@@ -124,6 +124,7 @@ impl From<&Common> for Settings {
             http: common.http,
             settings: common.settings,
             changed_deletes: None,
+            guesses: Default::default(),
             gap_audit: Default::default(),
             snapshot_narrowing: Arc::default(),
             written: Default::default(),

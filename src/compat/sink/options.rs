@@ -40,7 +40,6 @@ impl SinkOptions {
                 let values = [
                     options.id.clone(),
                     options.timeout.as_millis().to_string(),
-                    options.may_fall_back.to_string(),
                     options.commit_interval.as_millis().to_string(),
                     options.is_event_hubs.to_string(),
                 ];
@@ -118,7 +117,7 @@ impl SinkOptions {
 
 /// Removes the transaction settings from a producer's properties.
 fn take_transactions(properties: &mut Vec<(String, String)>) -> Option<TransactionOptions> {
-    let [id, timeout, fallback, interval, event_hubs] = TRANSACTION_PROPERTIES.map(|wanted| {
+    let [id, timeout, interval, event_hubs] = TRANSACTION_PROPERTIES.map(|wanted| {
         let taken = properties.extract_if(.., |(name, _)| name == wanted);
         taken.last().map(|(_, value)| value)
     });
@@ -126,7 +125,6 @@ fn take_transactions(properties: &mut Vec<(String, String)>) -> Option<Transacti
     Some(TransactionOptions {
         id: id?,
         timeout: duration(timeout).unwrap_or(TransactionOptions::DEFAULT_TIMEOUT),
-        may_fall_back: fallback.as_deref() != Some("false"),
         commit_interval: duration(interval).unwrap_or_default(),
         is_event_hubs: event_hubs.as_deref() == Some("true"),
     })
@@ -151,7 +149,7 @@ mod tests {
         let text = "connector.class=PostgresConnector\nname=shop\n\
             database.hostname=db\ndatabase.user=u\ndatabase.dbname=d\n\
             table.include.list=public.outbox\noutboxd.source.mode=log\nbootstrap.servers=old:9092\n\
-            exactly.once.support=required\noutboxd.exactly.once.fallback=none\n\
+            exactly.once.support=required\n\
             producer.override.transaction.timeout.ms=7000\n\
             outboxd.exactly.once.commit.interval.ms=300\noutboxd.kafka.preset=event-hubs\n";
         std::fs::write(&file, text).unwrap();
@@ -166,7 +164,6 @@ mod tests {
         let expected = TransactionOptions {
             id: "outboxd-shop-0".to_owned(),
             timeout: Duration::from_secs(7),
-            may_fall_back: false,
             commit_interval: Duration::from_millis(300),
             is_event_hubs: true,
         };

@@ -1,7 +1,7 @@
 //! Decides which values `explain` may show.
 
 use crate::config::entry::Entry;
-use crate::config::options;
+use crate::config::options::{self, OptionRow, PropertyStatus};
 use crate::config::raw::RawConfig;
 
 /// The text shown in place of a secret.
@@ -16,14 +16,32 @@ const PUBLIC_SUFFIXES: [&str; 5] = [
     ".schemas.enable",
 ];
 
+/// Returns whether outboxd knows what a property's value means, and so whether it is a secret. An option
+/// that is only known by its prefix, such as one for Java's driver, can be anything.
+pub(super) fn is_understood(status: PropertyStatus, row: Option<&OptionRow>) -> bool {
+    match status {
+        PropertyStatus::Honoured => true,
+        PropertyStatus::Refused | PropertyStatus::Unknown => false,
+        PropertyStatus::Better | PropertyStatus::NoEffect | PropertyStatus::Overridden => {
+            row.is_some_and(|row| !row.key.ends_with('*'))
+        }
+    }
+}
+
 /// Returns the value, or a mask if it may be a secret. A topic or converter that is made from
 /// environment variables is shown, so that it can be checked.
-pub(super) fn masked_value(raw: &RawConfig, key: &str, entry: &Entry) -> String {
+pub(super) fn masked_value(
+    raw: &RawConfig,
+    key: &str,
+    entry: &Entry,
+    is_understood: bool,
+) -> String {
     let is_public_key = key.contains("topic") || PUBLIC_SUFFIXES.iter().any(|it| key.ends_with(it));
     let is_public = entry.is_external() && is_public_key && !contains_secret(raw, entry.text());
-    match !entry.is_hidden() || is_public {
-        true => entry.text().to_owned(),
-        false => MASK.to_owned(),
+    if is_understood && (!entry.is_hidden() || is_public) {
+        entry.text().to_owned()
+    } else {
+        MASK.to_owned()
     }
 }
 

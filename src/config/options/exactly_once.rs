@@ -25,8 +25,8 @@ pub(in crate::config) fn is_dependent(key: &str, layer: Layer) -> bool {
     key == GROUP_ID || OFFSETS_TOPICS.contains(&key) || client_name(key, layer) == Some(TIMEOUT)
 }
 
-/// Returns whether the connector cannot start unless the key's value can be determined. It can
-/// deliver at least once without these options, and create topics with the producer's login.
+/// Returns whether every connector needs the key's value to start. Only some use transactions, and
+/// topics can be created with the producer's login.
 pub(in crate::config) fn is_essential(key: &str, layer: Layer) -> bool {
     has_effect(key, layer)
         && !is_switch(key)

@@ -12,8 +12,8 @@ const OWN_HEARTBEATS: &str = "outboxd requests heartbeats, and reconnects if the
 const JDBC_ONLY: &str = "outboxd does not use the JDBC driver";
 const ALWAYS_UTF8: Status = NoEffect("connections always use utf8mb4, as in Debezium");
 const USE_SSL_MODE: Status = Instead(
-    "has no effect, as in Debezium, which overrides it with database.ssl.mode",
-    "remove this option, and set database.ssl.mode unless you want preferred",
+    "has no effect unless it asks for more protection than database.ssl.mode",
+    "use database.ssl.mode instead",
 );
 const PUBLIC_KEY: Status =
     Overruled("without TLS, the server's public key is always requested to encrypt the password");
@@ -30,8 +30,8 @@ const ONE_DATABASE: &[SourceOverride] = &[SourceOverride::status(
 #[rustfmt::skip] // Keep one row per line, so that the list reads as a table.
 pub(super) const ROWS: &[OptionRow] = &[
     // The connection.
-    connector("database.ssl.mode", "preferred", MYSQL, Honoured, "Determines whether connections to MySQL use TLS: disabled, preferred, required, verify_ca (which verifies the certificate's chain) or verify_identity (which also verifies the host name)."),
-    connector("database.ssl.truststore", "", MYSQL, Honoured, "JKS, PKCS#12 or PEM file with the CAs to trust instead of the system's, for verify_ca and verify_identity."),
+    connector("database.ssl.mode", "preferred", MYSQL, Honoured, "Determines whether connections to MySQL use TLS: disabled, preferred, required, verify_ca (which verifies the certificate's chain) or verify_identity (which also verifies the host name). If it is not set, a trust store implies verify_ca, and a key store required."),
+    connector("database.ssl.truststore", "", MYSQL, Honoured, "JKS, PKCS#12 or PEM file with the CAs to trust instead of the system's."),
     connector("database.ssl.truststore.password", "", MYSQL, Honoured, "Password of the trust store."),
     connector("database.ssl.keystore", "", MYSQL, Honoured, "JKS, PKCS#12 or PEM file with the client's certificate and key. A key in a PEM file must not be encrypted."),
     connector("database.ssl.keystore.password", "", MYSQL, Honoured, "Password of the key store."),

@@ -2,7 +2,7 @@
 
 /// Returns whether the key's value may be a secret, such as a password, token or key material.
 pub(in crate::config) fn is_secret(key: &str) -> bool {
-    const SECRET_MARKERS: [&str; 20] = [
+    const SECRET_MARKERS: &[&str] = &[
         "pass",
         "pwd",
         "secret",
@@ -15,6 +15,10 @@ pub(in crate::config) fn is_secret(key: &str) -> bool {
         "key.pem",
         "keystore.key",
         "account.key",
+        "access.key",
+        "api.key",
+        "apikey",
+        "private.key",
         "master.key",
         "oauthbearer.config",
         "user.info",
@@ -32,21 +36,25 @@ pub(in crate::config) fn is_secret(key: &str) -> bool {
 
 /// Returns whether an environment variable's name suggests that it holds a secret.
 pub(in crate::config) fn is_secret_variable(name: &str) -> bool {
-    let name = name.to_ascii_lowercase().replace('_', ".");
-    let key_names = ["access.key", "api.key", "apikey", "private.key"];
-    is_secret(&name) || key_names.iter().any(|key| name.contains(key))
+    is_secret(&name.replace('_', "."))
 }
 
 /// Returns whether the value embeds a password, as a database URL can.
 pub(in crate::config) fn contains_password(value: &str) -> bool {
-    let is_in_url = value.split("://").skip(1).any(|rest| {
-        let authority = rest.split(['/', '?']).next().unwrap_or_default();
-        let user = authority.rsplit_once('@').map(|(user, _)| user);
+    // A password can have an unescaped `/`, `?` or `@`, so the user's part may end at any `@`.
+    let is_in_url = value.split_once("://").is_some_and(|(_, rest)| {
+        let user = rest.rsplit_once('@').map(|(user, _)| user);
         user.is_some_and(|user| user.contains(':'))
     });
     let value = value.to_ascii_lowercase();
     let secret_parameters = ["password=", "accountkey=", "sharedaccesskey="];
     is_in_url || secret_parameters.iter().any(|name| value.contains(name))
+}
+
+/// Returns whether the value is an address with a login, even one without a scheme or a password.
+pub(in crate::config) fn is_address_with_login(key: &str, value: &str) -> bool {
+    let endings = ["url", "uri", "endpoint", "hostname", "host", "servers"];
+    value.contains('@') && endings.iter().any(|ending| key.ends_with(ending))
 }
 
 #[cfg(test)]

@@ -1,20 +1,23 @@
-//! Keeps the worker's credentials from servers that a registration chooses.
+//! Keeps the worker's credentials, and those of a stored connector, from servers that a request chooses.
 //!
 //! A registration redirects a peer if it sets where or how securely outboxd connects to it. It must
 //! then bring all credentials for that peer itself.
+
+use std::collections::BTreeSet;
 
 use super::RawConfig;
 use crate::config::entry::Entry;
 use crate::config::options;
 use crate::config::origin::Layer;
 use crate::config::report::ConfigReport;
+use crate::model::{ConnectorClass, SubmittedConfig};
 
 const KAFKA: &str = "outboxd.kafka.";
 /// The prefixes of each peer's options. The Kafka client's options belong to [`KAFKA`].
 const PEERS: [&[&str]; 8] = [
     &[KAFKA],
     &["database.", "driver.", "outboxd.database."],
-    &["azure.cosmos.", "outboxd.cosmos."],
+    &["azure.cosmos.", "connect.cosmos.", "outboxd.cosmos."],
     &["outboxd.rabbitmq.", "debezium.sink.rabbitmq."],
     &["outboxd.servicebus.", "debezium.sink.servicebus."],
     &["key.converter."],
@@ -24,6 +27,9 @@ const PEERS: [&[&str]; 8] = [
 /// Parts of the names of the options that select a server or protect the connection to it.
 const ADDRESS_MARKERS: &str = "connection.string encrypt endpoint host instance mechanism \
                                namespace partner port protocol proxy server ssl tls trust url";
+
+/// The ends of the names of the options whose servers are alternatives to each other.
+const SERVER_LISTS: [&str; 3] = ["bootstrap.servers", ".hostname", ".failoverPartner"];
 
 /// An option of a peer.
 struct PeerOption<'r> {
@@ -51,27 +57,26 @@ fn peer_options(raw: &RawConfig) -> impl Iterator<Item = PeerOption<'_>> {
     })
 }
 
-impl PeerOption<'_> {
-    fn is_address(&self) -> bool {
-        let name = self.name.to_ascii_lowercase();
-        // MySQL's server ID identifies the client.
-        ADDRESS_MARKERS.split(' ').any(|it| name.contains(it)) && name != "database.server.id"
-    }
+fn is_address(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    // MySQL's server ID identifies the client, and Debezium 1's server name is a topic prefix.
+    ADDRESS_MARKERS.split(' ').any(|it| name.contains(it))
+        && !matches!(name.as_str(), "database.server.id" | "database.server.name")
+}
 
-    fn is_credential(&self) -> bool {
-        let markers = [
-            "sslkey",
-            "database.ssl.keystore",
-            "ssl.key.",
-            "keystore.location",
-            "rabbitmq.ssl.certificate",
-        ];
-        let is_secret = options::is_secret(self.name)
-            || markers.iter().any(|it| self.name.contains(it))
-            || options::contains_password(self.entry.text());
-        let is_trust = self.name.to_ascii_lowercase().contains("truststore");
-        is_secret && !is_trust && !self.entry.text().trim().is_empty()
-    }
+fn is_credential(name: &str, text: &str) -> bool {
+    let markers = [
+        "sslkey",
+        "database.ssl.keystore",
+        "ssl.key.",
+        "keystore.location",
+        "rabbitmq.ssl.certificate",
+    ];
+    let is_secret = options::is_secret(name)
+        || markers.iter().any(|it| name.contains(it))
+        || options::contains_password(text);
+    let is_trust = name.to_ascii_lowercase().contains("truststore");
+    is_secret && !is_trust && !text.trim().is_empty()
 }
 
 /// Returns the key with which a registration redirects the peer that `option` belongs to.
@@ -85,7 +90,7 @@ fn find_redirection<'r>(raw: &'r RawConfig, peer: &[&str]) -> Option<PeerOption<
         others.any(|it| it.name == own.name && it.entry.text().trim() == own.entry.text().trim())
     };
     let mut submitted = peer_options(raw).filter(|it| it.peer == peer && it.entry.is_submitted);
-    submitted.find(|option| option.is_address() && !repeats_worker(option))
+    submitted.find(|option| is_address(option.name) && !repeats_worker(option))
 }
 
 /// Reports each of the worker's credentials that would be used for a redirected peer.
@@ -94,7 +99,8 @@ pub(super) fn check(raw: &RawConfig, report: &mut ConfigReport) {
         own.entry.origin().layer() == Layer::Worker
             && peer_options(raw).any(|it| it.entry.is_submitted && it.name == own.name)
     };
-    let credentials = peer_options(raw).filter(|it| !it.entry.is_submitted && it.is_credential());
+    let credentials = peer_options(raw)
+        .filter(|it| !it.entry.is_submitted && is_credential(it.name, it.entry.text()));
     for credential in credentials.filter(|it| !is_replaced(it)) {
         let Some(redirection) = find_redirection(raw, credential.peer) else {
             continue;
@@ -106,4 +112,85 @@ pub(super) fn check(raw: &RawConfig, report: &mut ConfigReport) {
         let fix = "remove this option, or replace that credential with the connector's own";
         report.problem(redirection.entry.origin(), redirection.key, message, fix);
     }
+}
+
+/// Returns the peer of a submitted key, and the key without the prefix of a Kafka client.
+fn classify(key: &str) -> Option<(&'static [&'static str], &str)> {
+    let admin_name = key.strip_prefix("admin.override.");
+    match admin_name.or_else(|| options::client_name(key, Layer::Connector)) {
+        Some(name) => Some((find_peer(KAFKA)?, name)),
+        None => Some((find_peer(key)?, key)),
+    }
+}
+
+/// Returns whether the password in a JAAS configuration or a URL comes from a config provider.
+fn has_placeholder_password(text: &str) -> bool {
+    text.match_indices("${").any(|(start, _)| {
+        let (before, rest) = text.split_at(start);
+        let after = rest.split_once('}').map_or("", |(_, after)| after);
+
+        let is_in_jaas = before.ends_with("password=\"") && after.starts_with('"');
+        let is_in_url = before.ends_with(':') && after.starts_with('@');
+        is_in_jaas || is_in_url
+    })
+}
+
+/// Returns the servers that a configuration lists for a peer, each with its port if the ports are a list.
+fn list_servers<'c>(
+    config: &'c SubmittedConfig,
+    key: &str,
+) -> BTreeSet<(&'c str, Option<&'c str>)> {
+    let is_database = !key.ends_with("bootstrap.servers");
+    let ports = config
+        .get("database.port")
+        .filter(|ports| is_database && ports.contains(','));
+    let ports = ports.into_iter().flat_map(|ports| ports.split(','));
+    let mut ports = ports.map(str::trim);
+
+    let is_alternative = |other: &str| {
+        other == key
+            || is_database && (other == "database.hostname" || other.ends_with(".failoverPartner"))
+    };
+    let lists = config.iter().filter(|(other, _)| is_alternative(other));
+    let hosts = lists.flat_map(|(_, hosts)| hosts.split(','));
+    hosts.map(|host| (host.trim(), ports.next())).collect()
+}
+
+/// Returns whether a change of this option leaves the connector with servers that it had already.
+fn keeps_servers(stored: &SubmittedConfig, changed: &SubmittedConfig, key: &str) -> bool {
+    let is_list = SERVER_LISTS.iter().any(|end| key.ends_with(end));
+    let servers = list_servers(changed, key);
+    // Without any server, a default would apply.
+    is_list && !servers.is_empty() && servers.is_subset(&list_servers(stored, key))
+}
+
+/// Returns the option with which a change of a stored connector would send the stored value of `secret`
+/// to another server, or over a connection that is secured differently.
+pub(crate) fn find_new_address<'c>(
+    stored: &'c SubmittedConfig,
+    changed: &'c SubmittedConfig,
+    secret: &str,
+) -> Option<&'c str> {
+    let (peer, name) = classify(secret)?;
+    let text = stored.get(secret)?;
+    if !is_credential(name, text) || name.ends_with(".source") || has_placeholder_password(text) {
+        return None;
+    }
+
+    let redirects = |key: &str| {
+        // The class selects the default port.
+        if key == ConnectorClass::KEY {
+            let class = |config: &SubmittedConfig| {
+                ConnectorClass::find(config.get(key)?.trim()).map(|class| class.name)
+            };
+            return peer.contains(&"database.") && class(stored) != class(changed);
+        }
+
+        classify(key).is_some_and(|(other, name)| other == peer && is_address(name))
+            && !key.to_ascii_lowercase().ends_with("password")
+            && stored.get(key) != changed.get(key)
+            && !keeps_servers(stored, changed, key)
+    };
+    let mut keys = changed.keys().chain(stored.keys()).map(String::as_str);
+    keys.find(|key| redirects(key))
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::{
     RawConfig, admission, credentials, effect, old_names, overrides, references,
-    resource_credentials,
+    resource_credentials, worker_settings,
 };
 use crate::config::dialect::KeyConvention;
 use crate::config::entry::Entries;
@@ -148,8 +148,12 @@ fn report_invalid(raw: &mut RawConfig, report: &mut ConfigReport) {
                 true => "that the option is not set".to_owned(),
                 false => entry.display_value(),
             };
-            let key = raw.display_key(key);
-            report.assumption(entry.origin(), &key, message, &value, remedy);
+            let display_key = raw.display_key(key);
+            report.assumption(entry.origin(), &display_key, message, &value, remedy);
+            let is_converter = matches!(key.as_str(), "key.converter" | "value.converter");
+            if is_converter && !entry.is_unset() && worker_settings::sends_to_kafka(raw) {
+                report.mark_guess();
+            }
         }
     }
     raw.entries.retain(|_, entry| !entry.is_unset());

@@ -9,6 +9,12 @@ use crate::config::report::ConfigReport;
 
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 
+/// Returns whether the sink is the only one to which Kafka Connect can have written.
+pub(super) fn sends_to_kafka(raw: &RawConfig) -> bool {
+    let sink = raw.get(SINK_TYPE);
+    sink.is_none_or(|sink| uses_worker_brokers(sink.text()))
+}
+
 /// Warns if neither the connector nor a worker specifies the converters or the brokers.
 pub(in crate::config) fn warn_if_missing(
     raw: &RawConfig,
@@ -22,6 +28,7 @@ pub(in crate::config) fn warn_if_missing(
         true => "by the connector or the Connect worker",
         false => "and the Connect worker's settings are unknown",
     };
+    let is_kafka = sends_to_kafka(raw);
     let is_set = |key: &str| raw.get(key).is_some();
     let is_native_config = is_set(MODE);
     let missing = |key: &str| !is_native_config && !is_set(key);
@@ -46,13 +53,15 @@ pub(in crate::config) fn warn_if_missing(
             format!("no converter is specified {worker}: {record_parts} will be sent {format}");
         let remedy = format!("set {missing_keys} here, or pass the worker file with --worker FILE");
         report.warning(raw.connector(), key, message, remedy);
+        if is_kafka {
+            report.mark_guess();
+        }
     }
     let has_brokers = raw.iter().any(|(key, _)| {
         let key = key.strip_prefix("producer.override.").unwrap_or(key);
         key.strip_prefix("producer.").unwrap_or(key) == BOOTSTRAP_SERVERS
     });
-    let sink = raw.get(SINK_TYPE);
-    if !has_brokers && sink.is_none_or(|sink| uses_worker_brokers(sink.text())) {
+    if !has_brokers && is_kafka {
         let message =
             format!("no brokers are specified {worker}: events will be sent to localhost:9092");
         let remedy =

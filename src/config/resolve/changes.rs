@@ -6,9 +6,12 @@ use crate::config::debezium_version;
 use crate::config::origin::Layer;
 use crate::config::raw::effect::avro_vendor;
 use crate::config::transforms::Transforms;
-use crate::convert::FieldNames;
+use crate::convert::{self, FieldNames, Kind, Schema};
 use crate::model::name_adjustment::NameAdjustments;
-use crate::model::{ChangeOptions, DebeziumVersion, KeyColumns, Operations};
+use crate::model::{ChangeOptions, DebeziumVersion, KeyColumns, NameFilter, Operations};
+use crate::source::postgres::SourceOptions;
+
+const MESSAGE_LISTS: [&str; 2] = ["message.prefix.include.list", "message.prefix.exclude.list"];
 
 /// Resolves the options. A connector with the router has never depended on them, so it starts
 /// although one of them is invalid.
@@ -60,6 +63,34 @@ pub(super) fn options(reader: &mut ConfigReader<'_>) -> Option<ChangeOptions> {
         includes_unknown_types: includes_unknown_types?,
         skips_unchanged: skips_unchanged? && version >= DebeziumVersion::new(2, 3),
     })
+}
+
+/// Makes a connector that can send change events read logical decoding messages too, as Debezium does.
+/// Returns `None` if a problem was reported.
+pub(super) fn add_messages(
+    reader: &mut ConfigReader<'_>,
+    source: &mut SourceOptions,
+    converters: Option<&convert::Options>,
+) -> Option<()> {
+    // Beside the router, a pattern may match only outboxes. It must, if no change event can be converted.
+    let tables = &source.tables;
+    let sends_changes = tables.has_unrouted()
+        && tables.has_include_list()
+        && (tables.names_unrouted() || converters.is_some_and(accepts_structures));
+    if !sends_changes || source.messages.is_some() {
+        return Some(());
+    }
+
+    let filter = name_filter(reader, MESSAGE_LISTS)?;
+    let excludes_all =
+        matches!(&filter, NameFilter::Exclude(list) if list.texts().any(|text| text == ".*"));
+    source.messages = (!excludes_all).then_some(filter);
+    Some(())
+}
+
+fn accepts_structures(converters: &convert::Options) -> bool {
+    let structure = Schema::required(Kind::Struct([].into()));
+    converters.key.check(&structure).is_ok() && converters.value.check(&structure).is_ok()
 }
 
 pub(super) fn is_skipped(reader: &ConfigReader<'_>, operation: &str) -> bool {

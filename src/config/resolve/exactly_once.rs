@@ -1,7 +1,7 @@
 //! Resolves the options that request exactly-once delivery, and decides whether it is possible.
 //!
-//! Earlier releases accepted any value for Kafka Connect's options here. A value that cannot be
-//! used is therefore a warning, and only `outboxd.exactly.once.fallback=none` makes it an error.
+//! A request is met or refused. Only the worker's, which is addressed to all connectors, leaves out
+//! those that have no transactions.
 
 use std::time::Duration;
 
@@ -13,7 +13,6 @@ use crate::config::{Connector, Instances};
 use crate::model::TopicName;
 use crate::sink::TransactionOptions;
 
-const FALLBACK: &str = TransactionOptions::FALLBACK;
 const COMMIT_INTERVAL: &str = TransactionOptions::COMMIT_INTERVAL;
 /// The first part of the transactional ID if no worker specifies `group.id`.
 const DEFAULT_GROUP: &str = "outboxd";
@@ -38,39 +37,38 @@ impl Obstacle {
 /// Enables transactions in `config` if they are requested and possible, and reports it if they are
 /// requested but impossible.
 pub(super) fn apply(reader: &mut ConfigReader<'_>, config: &mut Connector) {
-    let choices = [("at-least-once", Ok(true)), ("none", Ok(false))];
-    let interval = reader.milliseconds(COMMIT_INTERVAL, 0);
-    let Some((may_fall_back, interval)) = reader.choice(FALLBACK, &choices).zip(interval) else {
+    let Some(interval) = reader.milliseconds(COMMIT_INTERVAL, 0) else {
         return;
     };
-    let Some((switch, obstacle)) = find_request(reader) else {
-        let options = [
-            (FALLBACK, !may_fall_back),
-            (COMMIT_INTERVAL, !interval.is_zero()),
-        ];
-        for (key, _) in options.into_iter().filter(|(_, is_set)| *is_set) {
+    let Some((switch, unusable)) = find_request(reader) else {
+        if !interval.is_zero() {
             let message = "has no effect because exactly-once delivery is not requested";
             let fix = format!("set {CONNECTOR_SWITCH}=required, or remove this option");
-            reader.warning(key, message, fix);
+            reader.warning(COMMIT_INTERVAL, message, fix);
         }
         return;
     };
+
     let timeout = timeout(reader);
     let id = transactional_id(reader, config);
-    let id = match obstacle.or_else(|| find_obstacle(config)).map_or(id, Err) {
-        Ok(id) => id,
-        Err(Obstacle { reason, fix }) if may_fall_back => {
+    let id = match unusable.or_else(|| find_obstacle(config)) {
+        Some(Obstacle { reason, fix }) if switch == WORKER_SWITCH => {
             let message =
                 format!("events are delivered at least once, not exactly once, because {reason}");
             return reader.warning(switch, message, fix);
         }
+        Some(obstacle) => Err(obstacle),
+        None => id,
+    };
+    let id = match id {
+        Ok(id) => id,
         Err(Obstacle { reason, fix }) => {
-            let message = format!(
-                "events can only be delivered at least once, because {reason}, and {FALLBACK} is none"
-            );
-            return reader.problem(switch, message, format!("{fix}, or remove {FALLBACK}"));
+            let message = format!("events can only be delivered at least once, because {reason}");
+            let fix = format!("{fix}; to accept duplicates, remove this option");
+            return reader.problem(switch, message, fix);
         }
     };
+
     warn_about_name(reader, &id);
     warn_about_boundary(reader);
     limit_polled_rows(reader, config);
@@ -79,7 +77,6 @@ pub(super) fn apply(reader: &mut ConfigReader<'_>, config: &mut Connector) {
     config.common_mut().transactions = Some(TransactionOptions {
         id,
         timeout,
-        may_fall_back,
         commit_interval,
         is_event_hubs,
     });
@@ -124,8 +121,9 @@ fn find_request(reader: &ConfigReader<'_>) -> Option<(&'static str, Option<Obsta
         }
         Err(obstacle) => Some((key, Some(obstacle))),
     });
-    let requests = requests.into_iter().flatten();
-    requests.min_by_key(|(_, obstacle)| obstacle.is_some())
+    let mut requests = requests.into_iter().flatten();
+    // The connector's own request comes first, because it is binding.
+    requests.next()
 }
 
 /// Returns an option's value unless it is blank, or an obstacle if the value cannot be determined.

@@ -4,6 +4,7 @@
 //! - `values`, `java` and `ciphers` translate Java client settings for librdkafka.
 //! - `jaas`, `jaas_file`, `auth` and `oauth` handle authentication.
 //! - `partitioner` selects the algorithm that maps keys to partitions.
+//! - `protocol` turns on TLS if another setting implies it.
 //! - `namespace` applies the Event Hubs defaults and limits.
 
 mod auth;
@@ -14,6 +15,7 @@ mod java;
 mod namespace;
 mod oauth;
 mod partitioner;
+mod protocol;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -166,6 +168,7 @@ fn client(reader: &mut ConfigReader<'_>, base: Option<KafkaOptions>) -> Option<R
     settings.remove(options::exactly_once::TIMEOUT);
     let partitioner = partitioner::property(reader, &mut settings);
     let max_clients = max_clients(reader);
+    let implied_protocol = protocol::find_implied(reader, &settings);
     let configured = settings.remove(BOOTSTRAP);
     let bootstrap_servers = match (configured, &base) {
         (Some(setting), _) => brokers(reader, setting.key, setting.text).map(strip_schemes),
@@ -216,6 +219,7 @@ fn client(reader: &mut ConfigReader<'_>, base: Option<KafkaOptions>) -> Option<R
     properties.extend(max_clients?);
     let endpoint_authorities = oauth::endpoint_authorities(reader, &properties);
     let tokens = oauth::provider(reader, &mut properties, tokens?)?;
+    protocol::apply(reader, &mut properties, implied_protocol)?;
     if tokens.is_none() && !is_event_hubs {
         auth::check(reader, &properties)?;
     }

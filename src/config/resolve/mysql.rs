@@ -119,7 +119,7 @@ fn login(reader: &mut ConfigReader<'_>) -> Option<Login> {
         true => (reader.number(PORT, 1..=u16::MAX.into())).and_then(|it| it.try_into().ok()),
         false => url.port.or(Some(MySqlOptions::DEFAULT_PORT)),
     };
-    let tls = tls::options(reader, url.tls_mode);
+    let tls = tls::options(reader, url.tls);
     let password = reader.untrimmed("database.password");
     let password = password.filter(|it| !it.is_empty()).map(str::to_owned);
     let database = reader.text("database.dbname").map(str::to_owned);

@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::ConfigReader;
 use crate::config::options::names::MODE;
 use crate::config::{Instances, OnRefusal, Polling};
-use crate::model::MappingOptions;
 use crate::source::postgres::{Keep, QueueColumns, QueueOptions};
 
 const KEEP_DAYS: &str = "outboxd.poll.keep.days";
@@ -74,16 +73,7 @@ fn polling(reader: &mut ConfigReader<'_>) -> Option<Polling> {
     );
     let fix =
         "specify a number of days, 0 to delete rows as soon as they are delivered, or forever";
-    let is_set = |key| {
-        reader.is_applicable(key)
-            && reader
-                .configured_value(key)
-                .is_some_and(|it| !it.is_empty())
-    };
-    let retention = match is_set(MappingOptions::PENDING) && !is_set(KEEP_DAYS) {
-        true => Some(Keep::Forever),
-        false => reader.parse_with(KEEP_DAYS, fix, parse_retention),
-    };
+    let retention = reader.parse_with(KEEP_DAYS, fix, parse_retention);
     let max_attempts = reader.number("outboxd.poll.max.attempts", 1..=1_000_000);
     let column = |role: &str| {
         let name = reader.configured_value(&format!("outboxd.poll.column.{role}"))?;

@@ -3,7 +3,7 @@
 use super::{ConfigReader, cleanup, cosmos, documents, mapping, mysql, polling, source, sqlserver};
 use crate::config::source::{ConnectorSettings, DatabaseOptions};
 use crate::config::{BinlogSettings, Connector, Settings, WalSettings};
-use crate::convert::Expansion;
+use crate::convert::{self, Expansion};
 use crate::model::{
     ConnectorClass, DatabaseKind, SourceKind, TableSelection, TopicName, ZoneSetting,
 };
@@ -121,6 +121,20 @@ impl Connector<()> {
             Self::SqlServer(config) => &mut config.source.tables,
             Self::MySql(config) => &mut config.source.tables,
             Self::Cosmos(config) => &mut config.source.tables,
+        }
+    }
+
+    /// See [`super::changes::add_messages`].
+    pub(super) fn add_messages(
+        &mut self,
+        reader: &mut ConfigReader<'_>,
+        converters: Option<&convert::Options>,
+    ) -> Option<()> {
+        match self {
+            Self::Postgres(config) => {
+                super::changes::add_messages(reader, &mut config.source, converters)
+            }
+            Self::SqlServer(_) | Self::MySql(_) | Self::Cosmos(_) => Some(()),
         }
     }
 

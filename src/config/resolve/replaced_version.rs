@@ -53,13 +53,15 @@ pub(super) fn ask(
             evidence.describe()
         );
         reader.warning(VERSION, message, evidence.fix());
+        reader.mark_guess();
         return reader.last_warning().cloned();
     }
 
     if tables.names_unrouted() {
         let may_change =
             |alias: &&str| changes_deletes(reader, alias, unwrap::LAST_LEGACY, changes);
-        let difference = if evidence.is_none() && aliases.iter().any(may_change) {
+        let is_guess = evidence.is_none() && aliases.iter().any(may_change);
+        let difference = if is_guess {
             "up to 3.1, ExtractNewRecordState drops deletes by default, whereas now each delete is sent"
         } else {
             "other versions can have other headers, and other fields in the envelope"
@@ -75,6 +77,9 @@ pub(super) fn ask(
         // An option that makes no difference may be a leftover.
         let evidence = evidence.filter(|it| !matches!(it, Evidence::LegacyOption(_)));
         reader.warning(VERSION, message, evidence.map_or_else(ask, Evidence::fix));
+        if is_guess {
+            reader.mark_guess();
+        }
     }
     None
 }

@@ -7,12 +7,15 @@ use secrecy::SecretString;
 
 use super::lists::name_filter;
 use super::{ConfigReader, stream_parameters, tokens};
+use crate::config::raw::credentials::redirecting_key;
+use crate::config::raw::tls_signs::{self, DatabaseTlsOptions};
 use crate::config::reload::ReloadableConfig;
 use crate::model::{NameFilter, PatternList, PublicationName, Renewal, SlotName};
 use crate::source::postgres::{
     Authorities, ClientCertificate, Password, PublicationAutocreate, ServerList, ServerListError,
     SnapshotMode, SourceOptions, SslMode, TableFilter, TableSelection, TlsOptions,
 };
+use crate::tls::{TlsRequest, TlsSign};
 use crate::token::{AwsService, Provider, Tokens};
 
 /// The PostgreSQL connection settings and credentials.
@@ -29,10 +32,7 @@ struct PostgresConnectionSettings {
 fn login(reader: &mut ConfigReader<'_>) -> Option<PostgresConnectionSettings> {
     let servers = servers(reader);
     let user = reader.required("database.user", "specify a role with REPLICATION");
-    let database = reader.required(
-        "database.dbname",
-        "specify the database that contains the outbox",
-    );
+    let database = database_name(reader);
     let tokens = tokens(reader, servers.as_ref(), user);
     let tls = tls(reader);
     Some(PostgresConnectionSettings {
@@ -42,9 +42,25 @@ fn login(reader: &mut ConfigReader<'_>) -> Option<PostgresConnectionSettings> {
             .untrimmed("database.password")
             .map(SecretString::from),
         tokens: tokens?,
-        database: database?.to_owned(),
+        database: database?,
         tls: tls?,
     })
+}
+
+/// Resolves the database's name. Debezium appends it to a JDBC URL, where it can have parameters.
+fn database_name(reader: &mut ConfigReader<'_>) -> Option<String> {
+    const KEY: &str = "database.dbname";
+    let name = reader.required(KEY, "specify the database that contains the outbox")?;
+
+    if let Some((_, query)) = name.split_once('?')
+        && TlsRequest::is_wanted_by(query)
+    {
+        let message = "the name has URL parameters that ask for TLS";
+        let fix = "remove them, and use database.sslmode and database.sslrootcert";
+        reader.problem(KEY, message, fix);
+        return None;
+    }
+    Some(name.to_owned())
 }
 
 /// Resolves the source options. `has_messages` enables reading logical decoding messages.
@@ -199,28 +215,77 @@ fn tokens(
     tokens::provider(reader, &login)
 }
 
+/// Collects what all keys say about TLS to the database, whose own options are `own`. The
+/// settings of its URL fill in what those leave out.
+pub(super) fn tls_request(
+    reader: &mut ConfigReader<'_>,
+    own: &DatabaseTlsOptions,
+    url: TlsRequest,
+) -> Option<TlsRequest> {
+    let modes = own.modes.iter().map(|(name, mode)| (*name, Ok(*mode)));
+    reader.choice(own.mode, &Vec::from_iter(modes))?;
+
+    let raw = reader.raw();
+    let mut request = TlsRequest::default();
+    let mut aliases = TlsRequest::default();
+    for (key, _) in raw.iter() {
+        let Some(found) = tls_signs::find(raw, key) else {
+            continue;
+        };
+        let names_file = matches!(
+            found.sign,
+            TlsSign::Authority(_) | TlsSign::Certificate(_) | TlsSign::Key(_)
+        );
+
+        let outcome = match found.alias_of {
+            // Only under its own option is a path compared with those that the worker exposes.
+            Some(option) if names_file && raw.is_submitted(key) => {
+                let message = "a registered connector cannot name a file in this option";
+                reader.problem(key, message, format!("use {option}"));
+                return None;
+            }
+            Some(_) => aliases.add(found.name, found.value),
+            None => request.add(found.name, found.value),
+        };
+        if let Err(error) = outcome {
+            let fix = format!("remove this option, and use {}", own.mode);
+            reader.problem(key, error.to_string(), fix);
+            return None;
+        }
+    }
+    Some(request.or(url).with_aliases(aliases))
+}
+
+/// Adds libpq's variables for TLS to a request.
+fn with_tls_variables(reader: &mut ConfigReader<'_>, request: TlsRequest) -> Option<TlsRequest> {
+    // The worker's identity is not for a server that a registration chooses.
+    let is_redirected = redirecting_key(reader.raw(), "database.sslkey").is_some();
+    let read = |name: &str| match name {
+        "PGSSLCERT" | "PGSSLKEY" if is_redirected => None,
+        _ => reader.variable(name).map(str::to_owned),
+    };
+
+    let outcome = request.with_postgres_variables(read);
+    if let Err(error) = &outcome {
+        let fix = "correct or unset that environment variable";
+        reader.problem(DatabaseTlsOptions::POSTGRES.mode, error.to_string(), fix);
+    }
+    outcome.ok()
+}
+
 /// Resolves TLS with libpq semantics (PostgreSQL documentation, libpq, "Parameter Key Words").
 fn tls(reader: &mut ConfigReader<'_>) -> Option<TlsOptions> {
     const MODE: &str = "database.sslmode";
     const ROOT_CERT: &str = "database.sslrootcert";
-    let mode = reader.choice(
-        MODE,
-        &[
-            ("disable", Ok(SslMode::Disable)),
-            ("allow", Ok(SslMode::Allow)),
-            ("prefer", Ok(SslMode::Prefer)),
-            ("require", Ok(SslMode::Require)),
-            ("verify-ca", Ok(SslMode::VerifyCa)),
-            ("verify-full", Ok(SslMode::VerifyFull)),
-        ],
-    );
-    let client = client_certificate(reader);
+    let request = tls_request(reader, &DatabaseTlsOptions::POSTGRES, TlsRequest::default());
     socket_factory(reader)?;
-    let authorities = reader.text(ROOT_CERT);
-    let (mode, client) = (mode?, client?);
+    let request = with_tls_variables(reader, request?)?;
+    let client = client_certificate(reader, &request)?;
+
+    let authorities = reader.text(ROOT_CERT).or(request.authority.as_deref());
+    let mode = SslMode::from_mode(request.mode().unwrap_or_default());
     let mode = match (authorities, mode) {
         // Anyone can get a certificate from a public CA, so the host name must be verified.
-        (Some("system"), _) if reader.configured_value(MODE).is_none() => SslMode::VerifyFull,
         (Some("system"), weaker_mode) if weaker_mode != SslMode::VerifyFull => {
             reader.problem(
                 MODE,
@@ -241,6 +306,7 @@ fn tls(reader: &mut ConfigReader<'_>) -> Option<TlsOptions> {
     };
     Some(TlsOptions {
         mode,
+        is_mode_explicit: request.has_explicit_mode(),
         authorities: match authorities {
             None | Some("system") => Authorities::System,
             Some(file) => Authorities::File(file.into()),
@@ -266,10 +332,15 @@ fn socket_factory(reader: &mut ConfigReader<'_>) -> Option<()> {
 }
 
 /// Resolves the client certificate. Returns `Some(None)` if none is configured.
-fn client_certificate(reader: &mut ConfigReader<'_>) -> Option<Option<ClientCertificate>> {
+fn client_certificate(
+    reader: &mut ConfigReader<'_>,
+    request: &TlsRequest,
+) -> Option<Option<ClientCertificate>> {
     const CERTIFICATE: &str = "database.sslcert";
     const KEY: &str = "database.sslkey";
-    match (reader.text(CERTIFICATE), reader.text(KEY)) {
+    let certificate = reader.text(CERTIFICATE).or(request.certificate.as_deref());
+    let key = reader.text(KEY).or(request.key.as_deref());
+    match (certificate, key) {
         (Some(certificate), Some(key)) => Some(Some(ClientCertificate {
             certificate: PathBuf::from(certificate),
             key: PathBuf::from(key),

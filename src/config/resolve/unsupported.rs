@@ -88,13 +88,9 @@ fn check_router_features(reader: &mut ConfigReader<'_>, transforms: &Transforms)
     {
         keys.push(TraceOptions::CONTEXT.to_owned());
     }
-    if reader.is_set("message.prefix.include.list") {
-        keys.push("message.prefix.include.list".to_owned());
-    }
 
     for key in keys {
-        let message =
-            "trace contexts and logical decoding messages are sent only with the event router";
+        let message = "trace contexts and the decoded content of messages are sent only with the event router";
         let fix = "remove it if no consumer depends on them, or keep this connector on Debezium";
         reader.problem(&key, message, fix);
     }

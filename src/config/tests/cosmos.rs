@@ -64,26 +64,11 @@ fn both_generations_of_option_names_are_equivalent() {
                 "EventType"
             ]
         );
-        assert_eq!(source.outbox.keep, Some(7 * 24 * 60 * 60));
+        assert_eq!(source.outbox.keep, None);
         assert_eq!(config.common.name, "orders");
         assert_eq!(warnings, []);
         let settings = &config.common.settings;
         assert!(!format!("{settings:?}").contains("aHVzaA"), "{settings:?}");
-    }
-}
-
-#[test]
-fn document_ids_are_not_assumed_to_be_unique_message_ids() {
-    let sink = "outboxd.sink.type=servicebus\noutboxd.servicebus.namespace=shop";
-    let text = V2_CONFIG.replace("outboxd.sink.type=stdout", sink);
-    for (setting, is_reported) in [("", true), ("event", false), ("digest", false)] {
-        let (_, warnings) = load_cosmos(&format!("{text}outboxd.servicebus.message.id={setting}"));
-        let warnings = format!("{warnings:?}");
-        assert_eq!(
-            warnings.contains("partition key"),
-            is_reported,
-            "{warnings}"
-        );
     }
 }
 

@@ -6,7 +6,6 @@ use crate::model::SourceKind::{self, PostgresLog, PostgresPoll};
 use crate::sink::TransactionOptions;
 
 const REQUIRED: (&str, &str) = ("exactly.once.support", "required");
-const NO_FALLBACK: (&str, &str) = ("outboxd.exactly.once.fallback", "none");
 const ENABLED: &str = "exactly.once.source.support=enabled\n";
 
 fn named(source: SourceKind, changes: &[(&str, &str)]) -> ConfigFixture {
@@ -44,13 +43,22 @@ fn either_switch_enables_transactions() {
                 commit_interval: Duration::ZERO,
                 is_event_hubs: false,
                 timeout: Duration::from_secs(60),
-                may_fall_back: true,
             });
             assert_eq!(transactions(&fixture), expected, "{support} {worker}");
         }
     }
-    let strict = named(PostgresLog, &[REQUIRED, NO_FALLBACK]);
-    assert!(!transactions(&strict).unwrap().may_fall_back);
+}
+
+#[test]
+fn former_fallback_option_is_ignored() {
+    for value in ["none", "at-least-once"] {
+        let fixture = named(
+            PostgresLog,
+            &[REQUIRED, ("outboxd.exactly.once.fallback", value)],
+        );
+        assert!(transactions(&fixture).is_some());
+        assert!(fixture.warnings()[0].contains("has no effect"));
+    }
 }
 
 #[test]
@@ -144,7 +152,7 @@ fn every_worker_form_gives_the_id_and_topic_that_connect_uses() {
 }
 
 #[test]
-fn impossible_request_warns_or_is_refused() {
+fn impossible_request_is_refused_unless_it_is_the_workers_and_unsupported() {
     let service_bus = [
         ("outboxd.sink.type", "servicebus"),
         ("outboxd.servicebus.namespace", "shop"),
@@ -187,22 +195,33 @@ fn impossible_request_warns_or_is_refused() {
         findings.any(|it| it.contains("delivered at least once") && it.contains(text))
     };
     for (source, changes, text) in cases {
-        for fixture in [
-            named(source, &[changes, &[REQUIRED]].concat()),
-            named(source, changes).worker(ENABLED),
-        ] {
-            assert!(is_reported(&fixture.warnings(), text), "{changes:?}");
-            assert_eq!(transactions(&fixture), None);
-            let strict = fixture.set("outboxd.exactly.once.fallback=none");
-            assert!(is_reported(&strict.problems(), text), "{changes:?}");
+        for worker in ["", ENABLED] {
+            let own = named(source, &[changes, &[REQUIRED]].concat()).worker(worker);
+            assert!(is_reported(&own.problems(), text), "{changes:?}");
         }
+
+        let of_worker = named(source, changes).worker(ENABLED);
+        let is_supported = matches!(changes, [("group.id" | "offsets.storage.topic", _)]);
+        if is_supported {
+            assert!(is_reported(&of_worker.problems(), text), "{changes:?}");
+        } else {
+            assert!(is_reported(&of_worker.warnings(), text), "{changes:?}");
+            assert_eq!(transactions(&of_worker), None);
+        }
+
         let warnings = named(source, changes).warnings();
         assert!(!is_reported(&warnings, ""), "{warnings:?}");
     }
 }
 
 #[test]
-fn unusable_switch_warns_unless_the_other_one_is_on() {
+fn misspelt_request_is_refused() {
+    let problems = named(PostgresLog, &[(REQUIRED.0, "requierd")]).problems();
+    assert!(problems[0].contains("use one of: required"), "{problems:?}");
+}
+
+#[test]
+fn unusable_switch_of_the_worker_warns_unless_the_other_one_is_on() {
     let worker = |value: &str| {
         format!(
             "  {{image: debezium/connect, environment: {{BOOTSTRAP_SERVERS: 'k:1', CONNECT_EXACTLY_ONCE_SOURCE_SUPPORT: {value}}}}}\n"
@@ -252,7 +271,7 @@ fn settings_that_are_not_followed_cause_a_warning() {
         (PostgresLog, [REQUIRED, queue], None, 9000),
         (
             PostgresPoll,
-            [queue, NO_FALLBACK],
+            [queue, (TransactionOptions::COMMIT_INTERVAL, "1")],
             Some("is not requested"),
             9000,
         ),

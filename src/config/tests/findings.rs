@@ -320,7 +320,7 @@ fn ineffective_key_causes_at_most_one_warning() {
         ),
         (
             "security.protocol",
-            "ssl",
+            "plaintext",
             Some("use producer.override.security.protocol"),
         ),
         ("task.max", "1", Some("did you mean tasks.max?")),
@@ -328,7 +328,6 @@ fn ineffective_key_causes_at_most_one_warning() {
         ("table.whitelist", "a.b", Some("remove this option")),
         ("errors.tolerance", "all", Some("outboxd.poison.policy")),
         ("errors.tolerance", "none", None),
-        ("exactly.once.support", "yes", Some("at least once")),
         ("exactly.once.support", "requested", None),
         ("slot.drop.on.stop", "true", Some("drops the slot")),
         ("slot.failover", "true", None),

@@ -114,12 +114,12 @@ fn misspelling_is_shown_beside_the_required_option_that_it_leaves_out() {
 
 #[test]
 fn misspelling_that_earlier_releases_accept_still_starts() {
-    for (key, intended) in [
-        ("snapshot.mdoe", "snapshot.mode"),
-        ("publication.names", "publication.name"),
-        ("database.ssl_mode", "database.sslmode"),
+    for (key, value, intended) in [
+        ("snapshot.mdoe", "initial", "snapshot.mode"),
+        ("publication.names", "claims", "publication.name"),
+        ("database.ssl_mode", "disable", "database.sslmode"),
     ] {
-        let fixture = ConfigFixture::minimal(&[(key, "initial")]);
+        let fixture = ConfigFixture::minimal(&[(key, value)]);
         assert_warning(&fixture, &format!("did you mean {intended}?"));
     }
 }

@@ -35,9 +35,9 @@ fn incomplete_or_malformed_mapping_is_rejected() {
 }
 
 #[test]
-fn sql_mapping_keeps_delivered_rows_unless_told_otherwise() {
+fn delivered_rows_are_kept_unless_the_file_says_otherwise() {
     let keep = |settings: &[_]| load_polled(settings).unwrap().polling.unwrap().queue.keep;
-    assert_eq!(keep(&[]), Keep::Days(7));
+    assert_eq!(keep(&[]), Keep::Forever);
     assert_eq!(keep(&[PENDING, ON_DELIVERED]), Keep::Forever);
     assert_eq!(
         keep(&[PENDING, ("outboxd.poll.keep.days", "0")]),

@@ -198,7 +198,6 @@ fn ignored_options_that_could_matter_warn() {
         ("database.connectionTimeZone", "Asia/Tokyo"),
         ("driver.sslMode", "VERIFY_IDENTITY"),
         ("database.tinyInt1isBit", "false"),
-        ("database.ssl.truststore", "ca.pem"),
         ("database.ssl.mode", "verify_ca"),
         ("database.allowPublicKeyRetrieval", "false"),
         ("outboxd.database.login", "aws"),
@@ -224,6 +223,7 @@ fn mariadb_can_be_polled_through_a_url() {
         "mariadb://relay:p%40ss@db:3307/shop?ssl-mode=REQUIRED",
         "jdbc:mariadb://db:3307/shop?user=relay&password=p@ss&sslMode=trust",
         "JDBC:mysql://relay:p@ss@db:3307/shop?sslMode=required",
+        "mysql://relay:p@ss@db:3307/shop?useSSL=true",
     ] {
         let changes = [("connector.class", "MariaDbConnector"), (URL, url)];
         let fixture = connector(MySqlPoll, &[&ONLY_URL[..], &changes].concat());
@@ -242,6 +242,16 @@ fn mariadb_can_be_polled_through_a_url() {
 }
 
 #[test]
+fn another_drivers_mode_does_not_lower_that_of_the_url() {
+    let fixture = binlog(&[
+        (URL, "mysql://db/shop?sslMode=VERIFY_IDENTITY"),
+        ("driver.sslMode", "REQUIRED"),
+    ]);
+    let options = into_mysql(fixture.load().unwrap().config).source.options;
+    assert_eq!(options.tls.mode, TlsMode::VerifyIdentity);
+}
+
+#[test]
 fn invalid_url_is_refused_without_showing_it() {
     for url in [
         "postgres://relay:hunter2@db/shop",
@@ -250,7 +260,6 @@ fn invalid_url_is_refused_without_showing_it() {
         "mysql://relay:1?hunter2@db/shop",
         "mysql://relay:hunter2@a,b/shop",
         "mysql://relay:hunter2@db:port/shop",
-        "mysql://relay:hunter2@db/shop?useSSL=true",
         "mysql://relay:hunter2@db/shop?sslMode=maybe",
     ] {
         let fixture = binlog(&[&ONLY_URL[..], &[(URL, url)]].concat());

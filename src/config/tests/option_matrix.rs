@@ -7,7 +7,7 @@ use super::sources::{connector, explain_fixture};
 use super::*;
 use crate::config::options::{Effect, OptionRow, ROWS};
 use crate::config::raw::old_names::COSMOS_V1_KEYS;
-use crate::model::SourceKind;
+use crate::model::{DatabaseKind, SourceKind};
 
 thread_local! {
     static READS: RefCell<BTreeSet<String>> = const { RefCell::new(BTreeSet::new()) };
@@ -186,6 +186,16 @@ fn non_default_value(row: &OptionRow) -> String {
 /// Checks how a key that does not apply to the source is explained and loaded.
 fn check_ignored(row: &OptionRow, source: SourceKind) -> Result<(), String> {
     let (key, value) = (full_key(row), non_default_value(row));
+    // PostgreSQL and MySQL honour the TLS options of other databases too.
+    if matches!(
+        source.database(),
+        DatabaseKind::Postgres | DatabaseKind::MySql
+    ) && let Some(("database" | "driver", name)) = key.split_once('.')
+        && crate::tls::TlsSign::parse(name, &value).is_some()
+    {
+        return Ok(());
+    }
+
     let result = explain_fixture(&connector(
         source,
         &[("value.converter", JSON), (&key, &value)],

@@ -259,6 +259,16 @@ fn debezium_tls_verifies_what_the_java_client_would_and_warns_of_the_rest() {
     for (lines, expected) in [
         ("", (false, false, false)),
         ("~validate-server-certificate=true", (true, false, false)),
+        ("~verify.hostname=true", (true, true, false)),
+        ("connection.uri=amqps://mq", (true, true, false)),
+        (
+            "connection.uri=amqps://mq ~verify.hostname=false",
+            (true, false, false),
+        ),
+        (
+            "connection.uri=amqps://mq ~validate.server.certificate=false",
+            (false, false, false),
+        ),
         (
             "~trust-store=FILE ~verify.hostname=true",
             (true, true, true),

@@ -1,7 +1,9 @@
 //! Tests of a worker's settings, and of what a registration may and may not do.
 
 use super::sink_options;
-use crate::config::{ConfigErrors, Connector, Environment, WorkerConfig, mask_secrets};
+use crate::config::{
+    ConfigErrors, Connector, Environment, WorkerConfig, find_new_address, mask_secrets,
+};
 use crate::model::{HIDDEN_VALUE, SubmittedConfig};
 use crate::sink::KafkaOptions;
 
@@ -452,4 +454,82 @@ fn sql_server_trust_store_cannot_be_named_under_another_keyword() {
                    driver.serverCertificate=absent.jks";
     let errors = register("", options).err().unwrap().to_string();
     assert!(errors.contains("use driver.trustStore"), "{errors}");
+}
+
+#[test]
+fn stored_secret_follows_no_change_of_its_address() {
+    const PASSWORD: &str = "database.password=p";
+    const JAAS: &str = r#"producer.override.sasl.jaas.config=M~required~password="p";"#;
+    const BROKERS: &str = "producer.override.bootstrap.servers=k";
+    let two_hosts = "database.password=p database.hostname=a,b";
+    let two_ports = "database.password=p database.hostname=a,b database.port=1,2";
+    let partner = "database.password=p driver.failoverPartner=b";
+    let registry = "value.converter.basic.auth.user.info=u:p";
+    let placeholder = r#"producer.override.sasl.jaas.config=M~required~password="${env:P}";"#;
+
+    // The first stored option is the secret, and the first changed one is the address.
+    for (stored, change, is_refused) in [
+        (PASSWORD, "database.port=1", true),
+        (PASSWORD, "database.hostname=db,other", true),
+        (PASSWORD, "database.hostname=", true),
+        (PASSWORD, "driver.failoverPartner=other", true),
+        (PASSWORD, "database.sslmode=disable", true),
+        (PASSWORD, "connector.class=MySqlConnector", true),
+        (two_ports, "database.hostname=b,a", true),
+        (JAAS, BROKERS, true),
+        (JAAS, "admin.override.bootstrap.servers=k", true),
+        ("admin.override.sasl.password=p", BROKERS, true),
+        (
+            registry,
+            "value.converter.schema.registry.url=http://r",
+            true,
+        ),
+        (registry, "value.converter.proxy.host=r", true),
+        (
+            "outboxd.rabbitmq.password=p",
+            "outboxd.rabbitmq.url=amqp://r",
+            true,
+        ),
+        (
+            "connect.cosmos.master.key=p",
+            "azure.cosmos.account.endpoint=e",
+            true,
+        ),
+        (PASSWORD, "database.user=other max.queue.size=1", false),
+        (PASSWORD, BROKERS, false),
+        (JAAS, "database.port=1", false),
+        (placeholder, BROKERS, false),
+        (two_hosts, "database.hostname=b,a", false),
+        (two_hosts, "database.hostname=b", false),
+        (
+            partner,
+            "database.hostname=b driver.failoverPartner=db",
+            false,
+        ),
+    ] {
+        let (secret, _) = pairs(stored).next().unwrap();
+        let (address, _) = pairs(change).next().unwrap();
+        let before: SubmittedConfig = pairs(CONNECTOR).chain(pairs(stored)).collect();
+        let after: SubmittedConfig = before.clone().into_iter().chain(pairs(change)).collect();
+
+        let found = find_new_address(&before, &after, &secret);
+
+        assert_eq!(
+            found,
+            is_refused.then_some(address.as_str()),
+            "{stored} {change}"
+        );
+    }
+}
+
+#[test]
+fn other_names_for_tls_files_give_a_registration_no_access() {
+    assert_refused("", "driver.sslrootcert=Cargo.toml");
+    assert_refused("", "database.ssl-key=Cargo.toml");
+
+    let variables = "PGSSLMODE=require PGSSLCERT=worker.pem PGSSLKEY=worker.key";
+    let connector = assert_accepted(variables, "").into_postgres().unwrap();
+    let tls = &connector.source.tls;
+    assert_eq!(tls.mode, crate::source::postgres::SslMode::Require);
+    assert_eq!(tls.client, None);
 }

@@ -141,7 +141,10 @@ fn explain_shows_a_topic_from_the_environment_but_no_secret() {
     let from_provider = |text| ConfigFixture::minimal(&[(TOPIC, text)]).variable("ZONE", "prod");
     let from_compose = |name: &str| {
         let text = format!(
-            "services:\n  s:\n    environment:\n      - DEBEZIUM_{}=${{{name}}}.orders\n",
+            "services:\n  s:\n    environment:\n      - DEBEZIUM_{}=${{{name}}}.orders\n      \
+             - DEBEZIUM_SINK_TYPE=kafka\n      \
+             - DEBEZIUM_TRANSFORMS=outbox\n      \
+             - DEBEZIUM_TRANSFORMS_OUTBOX_TYPE=io.debezium.transforms.outbox.EventRouter\n",
             TOPIC.to_uppercase().replace('.', "_")
         );
         let fixture = ConfigFixture::new_key("compose.yml", &text);

@@ -1,5 +1,6 @@
 //! Checks that secrets never appear in findings or debug output.
 
+use super::sources::explain_fixture;
 use super::*;
 
 /// Sets every key, known or unknown, to a secret: literally for secret keys, and through a config
@@ -53,6 +54,31 @@ fn secrets_never_appear_in_output() {
         assert!(
             !format!("{errors} {errors:?}").contains("hunter2"),
             "{errors}"
+        );
+    }
+}
+
+#[test]
+fn explain_masks_what_it_does_not_understand() {
+    const AVRO: (&str, &str) = ("value.converter", "io.confluent.connect.avro.AvroConverter");
+    const REGISTRY: &str = "value.converter.schema.registry.url";
+    for (key, value) in [
+        (REGISTRY, "https://user:hun/hunter2@registry"),
+        (REGISTRY, "https://user:1/hunter2@registry"),
+        (REGISTRY, "https://user:a?hunter2@registry"),
+        (REGISTRY, "user:hunter2@registry"),
+        ("vendor.api.key", "hunter2"),
+        ("transforms.other.apiKey", "hunter2"),
+        ("vendor.licence", "hunter2"),
+        ("driver.vendorLicence", "hunter2"),
+        ("producer.override.vendor.licence", "hunter2"),
+        ("schema.history.internal.vendor.licence", "hunter2"),
+    ] {
+        let explanation = explain_fixture(&ConfigFixture::minimal(&[AVRO, (key, value)]));
+        let output = format!("{explanation:?}");
+        assert!(
+            output.contains(key) && !output.contains("hunter2"),
+            "{key}: {output}"
         );
     }
 }

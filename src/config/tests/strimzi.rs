@@ -201,6 +201,31 @@ fn secret_that_is_not_mounted_is_a_warning_with_its_directory() {
 }
 
 #[test]
+fn options_that_strimzi_drops_are_ignored_with_a_warning() {
+    let config = "config: {bootstrap.servers: 'old:9092', security.protocol: SASL_SSL, \
+                  ssl.truststore.location: /missing.jks, sasl.mechanism: PLAIN, \
+                  ssl.endpoint.identification.algorithm: none}";
+    let fixture = with_resource(&[TLS, config], &[]);
+    let warnings = fixture.warnings();
+    assert_eq!(warnings.len(), 4, "{warnings:?}");
+    assert!(
+        warnings
+            .iter()
+            .all(|warning| warning.contains("Strimzi ignores"))
+    );
+
+    let loaded = fixture.config_ignoring_warnings();
+    let (brokers, properties) = kafka_settings(&loaded);
+    assert_eq!(brokers, "kafka:9093");
+    assert_eq!(properties["security.protocol"], "ssl");
+    assert_eq!(properties["ssl.ca.pem"], "old CA\nnew CA");
+    assert_eq!(properties["ssl.endpoint.identification.algorithm"], "none");
+
+    let problems = with_resource(&[config], &[]).problems();
+    assert!(problems[0].contains("add spec.tls"), "{problems:?}");
+}
+
+#[test]
 fn newer_field_for_the_config_topic_starts_worker_mode() {
     let fixture = with_resource(&["configStorageTopic: configs"], &[]);
     let worker = crate::config::raw::WorkerLayers::read(

@@ -140,7 +140,7 @@ fn hidden_options_take_effect_or_are_refused_by_name() {
     for (key, value) in SCHEMA_OPTIONS.map(|key| (key, "true")).into_iter().chain([
         ("table.include.list", ""),
         ("message.key.columns", "claim"),
-        ("message.prefix.include.list", "outbox"),
+        ("message.prefix.include.list", "("),
         ("unavailable.value.placeholder", "hex:00"),
         ("outboxd.tracing.context", "trace"),
         (VERSION, "2"),
@@ -369,4 +369,42 @@ fn table_beside_a_router_is_refused_alone_and_never_cleaned() {
         tables.unsupported_option(&orders).unwrap(),
         "provide.transaction.metadata"
     );
+}
+
+#[test]
+fn messages_are_read_by_default_without_changing_the_identity() {
+    let settings = |changes: &[(&str, &str)]| flat(changes).config_ignoring_warnings();
+    let default = settings(&[]);
+    let listed = settings(&[("message.prefix.include.list", "audit")]);
+    let excluded = settings(&[("message.prefix.exclude.list", ".*")]);
+
+    assert!(default.has_unrouted_messages() && !default.expects_messages());
+    assert!(listed.has_unrouted_messages() && listed.expects_messages());
+    assert!(excluded.source.messages.is_none());
+    assert_eq!(default.identity(), excluded.identity());
+}
+
+#[test]
+fn router_with_a_pattern_reads_messages_only_if_it_can_send_change_events() {
+    for (converter, reads_messages) in [
+        ("org.apache.kafka.connect.json.JsonConverter", true),
+        (
+            "org.apache.kafka.connect.converters.ByteArrayConverter",
+            false,
+        ),
+    ] {
+        let fixture = ConfigFixture::minimal(&[
+            ("table.include.list", "public.o.*"),
+            ("predicates", "outbox"),
+            (
+                "predicates.outbox.type",
+                "org.apache.kafka.connect.transforms.predicates.TopicNameMatches",
+            ),
+            ("predicates.outbox.pattern", ".*outbox"),
+            ("transforms.outbox.predicate", "outbox"),
+            ("value.converter", converter),
+        ]);
+        let config = fixture.config_ignoring_warnings();
+        assert_eq!(config.source.messages.is_some(), reads_messages);
+    }
 }

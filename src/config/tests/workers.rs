@@ -353,11 +353,14 @@ fn settings_that_may_be_missing_are_assumed_except_by_adopt() {
             "{services}: {warnings:?}"
         );
         assert!(problems.iter().any(is_cause), "{services}: {problems:?}");
-        assert_eq!(
-            with_own_settings(fixture).unverified(),
-            [""; 0],
-            "{services}"
-        );
+        let refusals = fixture.config_ignoring_warnings().refuse_guesses();
+        let is_about_converter = refusals.iter().any(|it| it.what.contains(".converter"));
+        assert!(is_about_converter, "{services}: {refusals:?}");
+
+        let complete = with_own_settings(fixture);
+        assert_eq!(complete.unverified(), [""; 0], "{services}");
+        let guesses = &complete.config_ignoring_warnings().guesses;
+        assert!(guesses.is_empty(), "{services}: {guesses:?}");
     }
 }
 

@@ -84,12 +84,16 @@ pub enum IntervalMode {
 impl BinaryMode {
     /// Converts a hex-format `bytea` to this mode's representation.
     pub(super) fn encode(self, hex: &str) -> Result<Data, ConvertError> {
-        let bytes = decode_bytea(hex.as_bytes())?;
-        Ok(match self {
+        decode_bytea(hex.as_bytes()).map(|bytes| self.represent(bytes))
+    }
+
+    /// Converts bytes to this mode's representation.
+    pub(crate) fn represent(self, bytes: Vec<u8>) -> Data {
+        match self {
             Self::Bytes => Data::Bytes(bytes),
             Self::Base64 => Data::Text(STANDARD.encode(bytes)),
             Self::Base64UrlSafe => Data::Text(URL_SAFE.encode(bytes)),
-            Self::Hex => hex.get(2..).unwrap_or_default().into(),
-        })
+            Self::Hex => Data::Text(hex::encode(bytes)),
+        }
     }
 }

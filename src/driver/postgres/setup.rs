@@ -20,8 +20,8 @@ use crate::config::PostgresSettings;
 use crate::driver::setup::{admit, check_new_table, sql_comment};
 use crate::driver::{CommandError, Output, SetupRequest};
 use crate::model::finding::Finding;
-use crate::relay::wal::{Slot, Survey, Trial};
-use crate::relay::{Failure, StorePlace, WalStore, with_blocker_reports};
+use crate::relay::wal::{OlderRows, Slot, Survey, Trial};
+use crate::relay::{Failure, StorePlace, WalStore, review_older_rows, with_blocker_reports};
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{
     Backend, Database, Password, SourceError, SourceOptions, password_verifier,
@@ -300,6 +300,7 @@ impl Setup<'_> {
         ] {
             survey.try_or_note(database, trial).await;
         }
+        review_older_rows(&mut survey).await;
         let Survey {
             situation,
             facts,
@@ -331,12 +332,21 @@ impl Setup<'_> {
         }
 
         let rows = inspect_rows(database, &survey).await?;
-        let notices = Box::pin(slot::describe_unread_slot(database, &survey)).await;
+        let is_answered = is_taken_over && situation.answers.older_rows == OlderRows::Undecided;
+        let mut notices = slot::describe_unread_slot(&survey);
+        notices.retain(|_| !is_answered);
         Ok(plan_steps(Some(facts), &rows, config).map(|mut steps| {
-            if resumes {
+            // An answer must not need the publication's owner, who alone can write the marker.
+            if resumes || is_answered {
                 steps.retain(|step| step.kind != StepKind::Slot);
-            } else if !situation.needs_conversion && !rows.is_snapshot_due {
-                steps.extend(owner::plan_owner_step(owner, facts, &survey.store));
+            }
+            if !resumes && !situation.needs_conversion && !rows.is_snapshot_due {
+                steps.extend(owner::plan_owner_step(
+                    owner,
+                    facts,
+                    &survey.store,
+                    is_answered,
+                ));
             }
             steps.extend(notices);
             steps

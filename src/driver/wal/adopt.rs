@@ -101,7 +101,6 @@ fn format_summary(
         Outlook::NotRequested => format!(
             "{GUARANTEE_ENDS} To keep it, pass the worker's file with --worker or set exactly.once.support=required, and run outboxd check."
         ),
-        Outlook::AtLeastOnce => format!("{GUARANTEE_ENDS} Run outboxd check for the reason."),
         Outlook::Refused => "none, because exactly-once delivery is unavailable".to_owned(),
         Outlook::Unknown => {
             "may be only at least once. Run outboxd check for the reason.".to_owned()

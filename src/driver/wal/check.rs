@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use super::functions::check_functions;
+use super::start_queries::check_start_queries;
 use crate::config::PostgresSettings;
 use crate::driver::Output;
 use crate::model::finding::Finding;
@@ -17,8 +18,8 @@ use crate::relay::wal::{
     decode_external_slot, external_slot_finding,
 };
 use crate::relay::{
-    ExpectedGap, Failure, GapForecast, GapList, StoredEvents, WalStore, check_older_rows,
-    inspect_server,
+    ExpectedGap, Failure, GapForecast, GapList, StoredEvents, WalStore, inspect_server,
+    review_older_rows,
 };
 use crate::source::postgres::findings::{diagnose_login, diagnose_replication_login};
 use crate::source::postgres::{
@@ -53,6 +54,8 @@ pub(super) async fn check_database(
         return (findings, TopicSample::default());
     }
 
+    review_older_rows(&mut survey).await;
+
     let facts = &survey.facts;
     findings.extend(survey.owner_finding());
     let of_slot = Box::pin(check_slot(&database, &survey)).await;
@@ -82,8 +85,9 @@ pub(super) async fn check_database(
     if can_replicate && let Err(error) = try_replication_login(source, database.server()).await {
         findings.push(diagnose_replication_login(&error, source));
     }
-    // The errors so far can keep the slot from being read.
+    // The errors so far can make a query fail, and keep the slot from being read.
     if !findings.iter().any(Finding::is_failure) {
+        findings.extend(Box::pin(check_start_queries(&database, &survey)).await);
         let waiting = Box::pin(check_waiting_events(&database, facts, config)).await;
         findings.extend(or_unknown(
             waiting,
@@ -148,24 +152,13 @@ async fn check_slot(database: &Database, survey: &Survey) -> Vec<Finding> {
 /// Reports what another tool's slot cannot deliver. A start leaves these searches to the stream.
 async fn check_earlier_events(database: &Database, survey: &Survey) -> Vec<Finding> {
     let (config, stream) = (survey.config(), &survey.facts.stream);
-    let Survey {
-        situation, state, ..
-    } = survey;
+    let situation = survey.situation;
     let mut findings = Vec::new();
 
     if !situation.is_copied_slot && !situation.record.is_marked {
         let decoding = Box::pin(decode_external_slot(database, stream, &config.source)).await;
         let finding = decoding.map(|it| external_slot_finding(it, None, &config.source));
         findings.extend(or_unknown(finding, "the publication has the slot's events"));
-    }
-
-    let answers = situation.answers;
-    if answers.is_unread && !answers.has_unreadable_changes && state.is_known() {
-        let older_rows = Box::pin(check_older_rows(database, config, stream)).await;
-        findings.extend(or_unknown(
-            older_rows,
-            "the slot has every row of the outbox",
-        ));
     }
     findings
 }

@@ -2,9 +2,10 @@
 //!
 //! Only `check` asks. `run` lets the server decide, so that this list cannot stop a connector.
 //!
-//! Two functions are not listed. Without `pg_backend_pid` no command can connect, and the server's
+//! Three functions are not listed. Without `pg_backend_pid` no command can connect, and the server's
 //! error names it. Without `pg_postmaster_start_time`, a gap's start is less precise, and no audit
-//! can prove that a kill or a change of the publication has lost nothing.
+//! can prove that a kill or a change of the publication has lost nothing. Without
+//! `pg_last_wal_replay_lsn`, which Aurora may refuse, a crash cannot be ruled out.
 
 use postgres_protocol::escape::escape_identifier;
 
@@ -33,7 +34,6 @@ const FUNCTIONS: &[(&str, Option<i16>, Need)] = &[
     ("pg_get_expr", Some(2), Need::EveryStart),
     ("pg_has_role", None, Need::EveryStart),
     ("pg_is_in_recovery", None, Need::EveryStart),
-    ("pg_last_wal_replay_lsn", None, Need::EveryStart),
     ("pg_size_bytes", None, Need::EveryStart),
     ("pg_snapshot_xmax", None, Need::EveryStart),
     ("pg_snapshot_xmin", None, Need::EveryStart),
@@ -81,6 +81,7 @@ const FUNCTIONS: &[(&str, Option<i16>, Need)] = &[
     ),
     ("pg_logical_slot_get_binary_changes", None, Need::Occasional),
     ("pg_replication_slot_advance", None, Need::Occasional),
+    ("pg_terminate_backend", None, Need::Occasional),
     ("pg_xact_commit_timestamp", None, Need::Occasional),
 ];
 
@@ -139,7 +140,7 @@ fn judge(
         true => (Severity::Error, "so the connector cannot start"),
         false => (
             Severity::Warning,
-            "so a standby, the storage of gaps, the recovery of a lost slot or a command can fail",
+            "so a standby, the storage of gaps, the recovery of a lost slot or connection, or a command can fail",
         ),
     };
     names.dedup();

@@ -52,7 +52,15 @@ pub(super) async fn skip(
         reason: target.reason,
     };
     let servers = Arc::new(NetworkServer);
-    let skip = relay::wal::skip(servers, &config, stop, status, request.clone(), choice);
+    let skip = relay::wal::skip(
+        servers,
+        Some(relay::judge_older_rows),
+        &config,
+        stop,
+        status,
+        request.clone(),
+        choice,
+    );
     match Box::pin(skip).await? {
         true => Ok(success_message(&request)),
         false => Err(CommandError::failed("stopped before anything was skipped")),

@@ -12,7 +12,9 @@ use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, GapView, OldestEvent, Operations, SlotView};
 use crate::relay::wal::findings::check_omitted_operations;
 use crate::relay::wal::{Outcome, Survey, check_standby_lag};
-use crate::relay::{ExpectedGap, GapForecast, GapList, WalStore, inspect_server};
+use crate::relay::{
+    ExpectedGap, GapForecast, GapList, WalStore, inspect_server, review_older_rows,
+};
 use crate::source::advisory::Advisory;
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{Database, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError};
@@ -69,6 +71,7 @@ async fn fetch_status(
     let facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
     let mut survey = Survey::for_command(&database, &WalStore::for_command(config), facts).await?;
     let outcome = survey.rehearse(&database).await;
+    review_older_rows(&mut survey).await;
     let facts = &survey.facts;
 
     let mut unchecked = survey.unknown.clone();
@@ -92,7 +95,7 @@ async fn fetch_status(
         Err(error) => vec![ExpectedGap::undetermined(&error.to_string())],
     };
     let mut is_claimed = false;
-    if facts.stream.slot.is_none() {
+    if facts.stream.slot.is_none() || survey.situation.owes_snapshot() {
         let claimant = database.slot_claimant(&source.slot).await;
         let claimant = claimant.or_unknown("for a running snapshot", &mut unchecked)?;
         is_claimed = claimant.flatten().is_some();
@@ -258,6 +261,7 @@ impl SlotStatus {
                 && problems.is_empty()
                 && gaps.is_empty()
                 && !slot.active
+                && !survey.situation.owes_snapshot()
                 && nothing_pending,
             server_version: version,
             problems: problems.into_iter().map(Remark::Finding).collect(),

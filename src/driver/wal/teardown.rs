@@ -152,12 +152,15 @@ impl WalSurvey<'_> {
             return Ok(Record::Unreadable);
         }
 
-        let last = self.store.final_position(&self.sessions.first, state);
+        let database = &self.sessions.first;
+        let reads = database.observe(&self.config.source, &[]).await?.reads;
+        let last = self.store.final_position(database, state);
         Ok(match (has_owner, last.await?) {
             (false, _) if state.is_writable() => Record::Missing,
             (false, _) => Record::NoStore,
             (true, Some(position)) => Record::StoppedAt(position),
             (true, None) if state.stored.has_position() => Record::Killed,
+            (true, None) if reads.transactions > 0 => Record::ReadByAnother,
             (true, None) => Record::NeverRead,
         })
     }

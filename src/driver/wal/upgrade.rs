@@ -51,7 +51,7 @@ SELECT pg_drop_replication_slot('{slot}');
 /// Returns the statement that announces the upgrade to gap detection, and that moves the slot past the
 /// transactions without events. `pg_upgrade` refuses a slot that has any, even outboxd's last comment.
 ///
-/// It looks for further events before each of these two steps.
+/// It looks for further events, which include updates of a key, before each of these two steps.
 fn preparation_sql(
     source: &SourceOptions,
     wanted: Operations,
@@ -84,7 +84,8 @@ BEGIN
     wal_end := pg_current_wal_flush_lsn();
     IF EXISTS (SELECT FROM pg_logical_slot_peek_binary_changes('{slot}', wal_end, NULL,
                  'proto_version', '1', 'publication_names', {names}, 'messages', 'true')
-               GROUP BY xid::text HAVING max(lsn) > '{checked}' AND bool_or(chr(get_byte(data, 0)) IN ({event_types}'M'))) THEN
+               GROUP BY xid::text HAVING max(lsn) > '{checked}' AND bool_or(chr(get_byte(data, 0)) IN ({event_types}'M')
+                 OR get_byte(data, 0) = ascii('U') AND substring(data FROM 6 FOR 1) = 'K')) THEN
       RAISE 'There have been further writes. Stop them, let outboxd catch up, and check again.';
     END IF;
     EXIT WHEN pass = 2;

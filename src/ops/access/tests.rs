@@ -146,6 +146,20 @@ fn rebound_page_cannot_search_on_a_public_listener() {
 }
 
 #[test]
+fn only_the_two_usual_loopback_addresses_are_local() {
+    for (peer, expected) in [
+        ("127.0.0.1", Ok(())),
+        ("::1", Ok(())),
+        ("::ffff:127.0.0.1", Ok(())),
+        ("127.0.0.6", Err(RemoteClient)),
+        ("::ffff:127.0.0.6", Err(RemoteClient)),
+    ] {
+        let result = public("", "").check_control(peer.parse().unwrap(), &headers(""));
+        assert_eq!(result, expected, "{peer}");
+    }
+}
+
+#[test]
 fn token_takes_precedence_over_address_and_verbs() {
     for (token, verbs, peer, request, expected) in [
         ("", false, LOCAL, "", Ok(())),

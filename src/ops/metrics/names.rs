@@ -156,7 +156,7 @@ metrics! {
             in_flight_events_limit = gauge("outboxd_in_flight_events_limit", Unit::Count, "Maximum number of in-flight events (max.queue.size, or the size to which its default has grown)");
             in_flight_bytes = gauge("outboxd_in_flight_bytes", Unit::Bytes, "Total size of in-flight events");
             /// A larger event is sent on its own.
-            in_flight_bytes_limit = gauge("outboxd_in_flight_bytes_limit", Unit::Bytes, "Maximum total size of in-flight events (max.queue.size.in.bytes, less 1 MiB per further Kafka client, and 1 KiB per event of a window that has grown)");
+            in_flight_bytes_limit = gauge("outboxd_in_flight_bytes_limit", Unit::Bytes, "Maximum total size of in-flight events (max.queue.size.in.bytes, less the memory of further Kafka clients, and 1 KiB per event of a window that has grown)");
             oldest_unacknowledged = gauge("outboxd_oldest_unacknowledged_age_seconds", Unit::Seconds, "Age of the oldest in-flight event; 0 if no events are in flight");
             /// The acknowledgement is timed by outboxd's clock. Events of one transaction that are
             /// read and acknowledged together count as one observation.

@@ -41,6 +41,7 @@ impl ChangeAdoption {
         let mut obstacles = std::mem::take(&mut preflight.findings);
         obstacles.retain(|finding| finding.severity >= Severity::Wait);
         let is_readable = obstacles.is_empty() && !preflight.is_snapshot_due();
+        obstacles.append(&mut preflight.guesses);
         let repeats = match (&offset, &preflight.stored) {
             (OffsetLookup::There(offset), _) if !is_inside(offset) => Some(0),
             (OffsetLookup::There(_), Some(start)) if is_readable => {

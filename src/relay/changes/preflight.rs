@@ -27,6 +27,8 @@ pub(in crate::relay) struct ChangePreflight<'c> {
     /// See [`Inspection::bypass`](crate::source::changes::Inspection::bypass).
     pub(super) bypass: Option<String>,
     pub(in crate::relay) findings: Vec<Finding>,
+    /// The errors that only `run` would have, because they concern what a first start sends.
+    pub(super) guesses: Vec<Finding>,
     /// The position up to which everything is delivered, or `None` before the first start.
     pub(in crate::relay) stored: Option<SourcePosition>,
     /// The position after which the connector starts or resumes, if the log has one. A snapshot can
@@ -77,6 +79,7 @@ impl<'c> ChangePreflight<'c> {
             is_disabled: inspection.is_disabled,
             bypass: inspection.bypass,
             findings,
+            guesses: Vec::new(),
             stored: None,
             start: None,
             gap: None,
@@ -94,7 +97,11 @@ impl<'c> ChangePreflight<'c> {
             return Ok(());
         }
         let stored = Box::pin(positions.load(session, &mut self.findings)).await?;
-        if stored.is_some() || ensure_readable(&self.findings).is_err() {
+        let is_readable = ensure_readable(&self.findings).is_ok();
+        if is_readable && !positions.has_own_position {
+            self.guesses = self.planner.settings.refuse_guesses();
+        }
+        if stored.is_some() || !is_readable {
             return self.check_position(stored, session).await;
         }
 
@@ -102,6 +109,7 @@ impl<'c> ChangePreflight<'c> {
         let Some(former) = Box::pin(search).await? else {
             return self.check_position(None, session).await;
         };
+        self.guesses.clear();
         self.findings.push(Finding::ok(former.description));
         self.check_inherited_position(former.position, session)
             .await
@@ -278,6 +286,7 @@ pub(crate) async fn check_changes(config: &dyn ChangeConfig) -> ChangeCheck {
         let ties = Box::pin(preflight.forecast_ties(config)).await;
         let is_readable = ensure_readable(&preflight.findings).is_ok();
         results.append(&mut preflight.findings);
+        results.append(&mut preflight.guesses);
         results.extend(ties.unwrap_or_else(|error| vec![diagnose(&error, &*source)]));
         results.extend(session.warnings());
         results.extend(store_findings);

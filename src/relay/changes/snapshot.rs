@@ -2,7 +2,10 @@
 //!
 //! Its rows can differ each time they are read, so nothing is assumed to be sent already. The
 //! position at which it is due stays stored until every row is acknowledged. An interrupted snapshot
-//! therefore starts again. Of the rows that were deleted meanwhile, the log supplies only the newer ones.
+//! therefore starts again. Of the rows that were deleted meanwhile, the log supplies only the newer ones, and
+//! a gap covers the others.
+
+mod deletions;
 
 use std::time::Duration;
 
@@ -17,6 +20,7 @@ use crate::model::finding::{Finding, Severity};
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::Failure;
 use crate::relay::event::scan::{RowScan, ScanActivity, SnapshotSender};
+use crate::relay::gaps::changes::ChangeLedger;
 use crate::relay::gaps::ledger::Gap;
 use crate::relay::supervisor::RunContext;
 use crate::source::advisory::Advisory;
@@ -117,8 +121,16 @@ impl SnapshotTables {
 
     /// Returns the number of rows, unless the server refuses to count them.
     pub(super) async fn count(&self) -> Result<Option<u64>, Failure> {
+        let outboxes = Vec::from_iter(self.outboxes.iter().map(|(table, rows)| (table, rows)));
+        self.count_rows(&outboxes).await
+    }
+
+    async fn count_rows(
+        &self,
+        outboxes: &[(&Table, &RowSelection)],
+    ) -> Result<Option<u64>, Failure> {
         let mut total = 0;
-        for (table, selection) in &self.outboxes {
+        for (table, selection) in outboxes {
             let count = self.rows.count(table, selection).await;
             match count.or_log("the number of existing rows")? {
                 Some(count) => total += count,
@@ -143,8 +155,8 @@ impl SnapshotTables {
 /// Returns [`Failure::Overdue`] as soon as a stop is requested.
 pub(super) async fn send(
     source: &dyn ChangeSource,
-    position: &SourcePosition,
-    backfill: Option<&Gap>,
+    (position, backfill): (&SourcePosition, Option<&Gap>),
+    ledger: &ChangeLedger,
     planner: &mut ChangePlanner<'_>,
     delivery: &mut Delivery,
     pause: &mut Duration,
@@ -162,9 +174,17 @@ pub(super) async fn send(
         }
 
         let mut snapshot = SnapshotTables::open(source, Some(position), backfill, planner).await?;
+        let total = snapshot.count().await?;
+
+        // A backfill's gap is audited for deleted rows.
+        if backfill.is_none() {
+            snapshot
+                .note_owed_rows(total, source, planner, ledger)
+                .await?;
+        }
+
         snapshot.wait_for_commits().await?;
         snapshot.ensure_ordered(planner, pause).await?;
-        let total = snapshot.count().await?;
         Ok::<_, Failure>((snapshot, total))
     });
     let (snapshot, total) = tokio::select! {

@@ -49,6 +49,8 @@ pub(super) struct Positions<'c> {
     is_in_topic: bool,
     /// Whether it has found one in the source's table.
     pub(super) is_in_table: bool,
+    /// Whether it has found one that outboxd has stored, as opposed to none or Debezium's.
+    pub(super) has_own_position: bool,
 }
 
 impl<'c> Positions<'c> {
@@ -70,6 +72,7 @@ impl<'c> Positions<'c> {
             expiry: None,
             is_in_topic: false,
             is_in_table: false,
+            has_own_position: false,
         }
     }
 
@@ -102,6 +105,7 @@ impl<'c> Positions<'c> {
                 let position = store.load(findings).await?;
                 self.is_in_table = position.is_some();
                 if self.is_in_table {
+                    self.has_own_position = true;
                     return Ok(position);
                 }
 
@@ -122,6 +126,7 @@ impl<'c> Positions<'c> {
             return Ok(None);
         };
 
+        self.has_own_position = is_own(&offset);
         findings.extend(self.check_writer(&offset));
         Ok(Some(session.decode_offset(&offset).await?))
     }

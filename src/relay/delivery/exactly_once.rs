@@ -3,7 +3,7 @@
 //! A record counts as acknowledged only once its transaction is committed, so rules R1 and R13 need
 //! nothing else. After any failure, a new producer fences the old one and reads the position.
 //!
-//! - `start` opens a transactional producer, or falls back to at-least-once delivery.
+//! - `start` opens a transactional producer.
 //! - `transactions` is the state machine, and `queued` holds records during a commit.
 //! - `limit` keeps a transaction small enough for its timeout.
 //! - `wal` tracks the position in PostgreSQL's WAL, and `wal_position` is its stored format.
@@ -302,8 +302,8 @@ impl ExactlyOnce {
     ) -> Result<SinkConnection, Failure> {
         self.guarantee.limit = self.transactions.successor_limit();
 
-        if let Some(mut fenced) = self.guarantee.start(driver).await?
-            && let Some(next) = &mut fenced.exactly_once
+        let mut fenced = self.guarantee.start(driver).await?;
+        if let Some(next) = &mut fenced.exactly_once
             && next.stored == self.stored
         {
             self.journal.on_last_rejected();

@@ -12,7 +12,7 @@ use super::isolation::RowPosition;
 use super::lifecycle::Inheritance;
 use super::{Checkpoint, Delivery, HighWaterMark};
 use crate::config::DeliveryOptions;
-use crate::model::{Cause, Confirmed, ConfirmedLsn, Problem, quantity};
+use crate::model::{Confirmed, ConfirmedLsn, Problem, quantity};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
 use crate::sink::{RouteRefusal, SinkDriver, SinkError};
@@ -22,7 +22,7 @@ pub(crate) struct Producer {
     delivery: Option<Delivery>,
     /// The configured sink, with the batch size limits learned from rejections.
     driver: Arc<dyn SinkDriver>,
-    /// The request for exactly-once delivery, unless there is none or it has fallen back.
+    /// The request for exactly-once delivery, if there is one.
     guarantee: Option<Guarantee>,
     /// What the next delivery takes over.
     inheritance: Inheritance,
@@ -103,21 +103,13 @@ impl Producer {
         }
     }
 
-    /// Records that the source remembers exactly-once delivery, so that an unreadable position
-    /// permits no fallback.
-    pub(crate) fn expect_position(&mut self) {
-        if let Some(guarantee) = &mut self.guarantee {
-            guarantee.was_provided = true;
-        }
-    }
-
     /// Returns whether a transactional producer has started in this process.
     pub(crate) fn has_fenced(&self) -> bool {
         self.guarantee.as_ref().is_some_and(Guarantee::has_started)
     }
 
-    /// Replaces the delivery with a transactional one, or gives up the guarantee. The caller must
-    /// hold the slot or lock of its source.
+    /// Replaces the delivery with a transactional one. The caller must hold the slot or lock of its
+    /// source.
     ///
     /// # Errors
     /// See [`Guarantee::start`].
@@ -157,16 +149,8 @@ impl Producer {
         let fenced = guarantee.start(&self.driver).await?;
         guarantee.distrusts_topics = false;
 
-        match fenced {
-            Some(_) => status.metrics().exactly_once.set(1),
-            None => {
-                self.guarantee = None;
-                let detail = "Exactly-once delivery is unavailable, so events are delivered at least once, and a crash \
-                              can cause duplicates. Run outboxd check FILE for the reason, and restart after the fix.";
-                status.set_standing_problems(Cause::ExactlyOnceFallback, vec![detail.to_owned()]);
-            }
-        }
-        Ok(fenced)
+        status.metrics().exactly_once.set(1);
+        Ok(Some(fenced))
     }
 
     /// Creates a delivery from what the closed ones have left.

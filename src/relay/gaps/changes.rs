@@ -23,7 +23,7 @@ use crate::config::Settings;
 use crate::model::TableName;
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
-use crate::relay::gaps::ledger::{GapLedger, Skipped, routing_hash};
+use crate::relay::gaps::ledger::{GapLedger, OwedRows, Skipped, routing_hash};
 use crate::source::changes::{ChangeSource, EarlierRows, TableFact};
 
 /// The time for which an audit waits until its result is stored.
@@ -94,6 +94,10 @@ impl ChangeLedger {
         self.0.state.lock().record.gaps.clone()
     }
 
+    pub(in crate::relay) fn owed_rows(&self) -> Option<OwedRows> {
+        self.0.state.lock().record.owed_rows
+    }
+
     pub(in crate::relay) fn is_reading(&self) -> bool {
         self.0.state.lock().is_reading
     }
@@ -120,7 +124,8 @@ impl ChangeLedger {
         self.wait_until_stored().await;
     }
 
-    async fn wait_until_stored(&self) {
+    /// Gives the read loop or the snapshot some time to store the changes so far.
+    pub(in crate::relay) async fn wait_until_stored(&self) {
         let wait = self.wait_for(|state| !state.is_about_to_be_stored());
         let _ = timeout(STORE_TIMEOUT, wait).await;
     }

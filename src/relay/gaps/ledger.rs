@@ -5,16 +5,19 @@
 //!
 //! - `gap` defines a gap, and words it for operators.
 //! - `coverage` knows the outboxes that a position covers.
+//! - `owed_rows` remembers the size of an unfinished snapshot.
 //! - `signatures` recognises changed settings.
 
 mod coverage;
 mod gap;
+mod owed_rows;
 mod signatures;
 
 use serde::{Deserialize, Serialize};
 
 pub(crate) use coverage::{KnownTables, OutboxOrigin};
 pub(crate) use gap::{AuditResult, Backfill, BackfillState, Gap, GapBoundary, GapKind, GapScope};
+pub(crate) use owed_rows::OwedRows;
 pub(crate) use signatures::{MIXED_ROUTING, routing_hash, selection_hash};
 
 use crate::config::Settings;

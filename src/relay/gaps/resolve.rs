@@ -21,8 +21,8 @@ pub(crate) use audit::AuditAttempt;
 pub(in crate::relay) use changes::ChangeLogGaps;
 pub(crate) use list::GapList;
 pub(in crate::relay) use resolver::start;
-pub(crate) use wal::{ExpectedGap, GapForecast, check_older_rows};
-pub(in crate::relay) use wal::{WalGaps, report_older_rows};
+pub(in crate::relay) use wal::WalGaps;
+pub(crate) use wal::{ExpectedGap, GapForecast, judge_older_rows, review_older_rows};
 
 use super::ledger::{Dismissal, Gap};
 use crate::clock;

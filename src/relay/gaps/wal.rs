@@ -74,8 +74,6 @@ struct Shared {
     /// Whether the server retains WAL for the slot, or `None` before the first inspection.
     retains_wal: Mutex<Option<bool>>,
     has_work: Notify,
-    /// Notified if a preflight finds a slot that nobody has read.
-    has_unread_slot: Notify,
     /// Whether an inspection has found an outbox to publish, or rows that must be sent first.
     needs_backfill: AtomicBool,
     /// The part of the current stream's WAL that an earlier stream has delivered exactly once.
@@ -122,7 +120,6 @@ impl Gaps {
             generation: AtomicU64::new(0),
             retains_wal: Mutex::default(),
             has_work: Notify::new(),
-            has_unread_slot: Notify::new(),
             needs_backfill: AtomicBool::new(false),
             proven: watch::Sender::new(None),
         }))

@@ -22,7 +22,10 @@ pub(crate) async fn check_polled_tables(
     config: PollConfig<'_>,
     report: impl Fn(&str),
 ) -> (Vec<Finding>, Vec<String>) {
-    check_with_backlogs(config, SEARCH_TIME, &mut Vec::new(), report).await
+    let (mut findings, routes) =
+        check_with_backlogs(config, SEARCH_TIME, &mut Vec::new(), report).await;
+    findings.extend(retention::check_is_chosen(config.common));
+    (findings, routes)
 }
 
 /// Like [`check_polled_tables`], and adds the report on each table's undelivered rows to `backlogs`.
@@ -92,7 +95,7 @@ async fn check_session(
             )),
         }
 
-        findings.extend(retention::preview(session, config.common, table).await);
+        findings.extend(retention::preview(session, table).await);
         findings.extend(session.check_table(table).await?);
         if !config.common.router.has_fixed_topic() {
             match session.sample_routes(table).await {

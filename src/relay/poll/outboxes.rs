@@ -48,7 +48,7 @@ impl PolledOutboxes {
 pub(crate) struct PollPlanner {
     pub(super) translator: EventTranslator,
     /// Whether a table has had the warning about message IDs, whose fix applies to all tables.
-    has_id_warning: bool,
+    has_id_finding: bool,
 }
 
 impl PollPlanner {
@@ -57,7 +57,7 @@ impl PollPlanner {
         let translator = build_translator(config.common, config.source.origin(), run_id)?;
         Ok(Self {
             translator,
-            has_id_warning: false,
+            has_id_finding: false,
         })
     }
 }
@@ -75,11 +75,11 @@ impl EventPlanner for PollPlanner {
             findings.extend(problems.iter().map(unusable_column));
             return None;
         }
-        if !self.has_id_warning
-            && let Some(warning) = self.translator.check_message_ids(relation)
+        if !self.has_id_finding
+            && let Some(finding) = self.translator.check_message_ids(relation)
         {
-            self.has_id_warning = true;
-            findings.push(warning);
+            self.has_id_finding = true;
+            findings.push(finding);
         }
         findings.extend(self.translator.check_trace_columns(relation));
         findings.extend(self.translator.check_placeholders(relation, facts));

@@ -8,8 +8,8 @@ use super::outboxes::PollPlanner;
 use super::pace::Pace;
 use crate::clock;
 use crate::config::{PollConfig, Settings};
-use crate::model::finding::{Finding, Severity};
-use crate::model::{ErrorClass, advice, quantity, scale_interval};
+use crate::model::finding::Finding;
+use crate::model::{ErrorClass, MappingOptions, advice, quantity, scale_interval};
 use crate::ops::QueueMetrics;
 use crate::relay::error::Failure;
 use crate::source::DatabaseError;
@@ -28,8 +28,6 @@ const INTERVAL: Duration = Duration::from_secs(3600);
 /// The cleanup state of one table. A pass scans the delivered rows page by page.
 #[derive(Debug)]
 pub(super) struct Retention {
-    /// Whether the retention period was set explicitly.
-    is_configured: bool,
     /// The number of expired rows counted so far. Nothing is deleted until a counting pass has
     /// found expired rows and logged their number, after which this is `None`.
     expired_count: Option<u64>,
@@ -42,9 +40,8 @@ pub(super) struct Retention {
 }
 
 impl Retention {
-    pub(super) fn new(config: &Settings, now: Instant) -> Self {
+    pub(super) fn new(now: Instant) -> Self {
         Self {
-            is_configured: config.is_set(KEEP_DAYS),
             expired_count: Some(0),
             resume_after: None,
             has_work: false,
@@ -138,52 +135,36 @@ impl Retention {
 
     /// Logs the result of a counting pass, which enables deletion. Returns whether rows were found.
     fn log_expired_rows(&mut self, table: &TableMapping) -> bool {
-        let Some(finding) = self
-            .expired_count
-            .and_then(|rows| finding(table, rows, self.is_configured))
-        else {
+        let Some(finding) = self.expired_count.and_then(|rows| finding(table, rows)) else {
             return false;
         };
-        match finding.severity {
-            Severity::Ok => tracing::info!("{finding}."),
-            _ => tracing::warn!("{finding}."),
-        }
+        tracing::info!("{finding}.");
         self.expired_count = None;
         true
     }
 }
 
 /// Returns a finding for the upcoming deletion of `rows` rows, or `None` if no rows are expired.
-fn finding(table: &TableMapping, rows: u64, is_configured: bool) -> Option<Finding> {
+fn finding(table: &TableMapping, rows: u64) -> Option<Finding> {
     let (Keep::Days(days), 1..) = (table.keep(), rows) else {
         return None;
     };
-    let message = format!(
-        "outboxd run will delete {} older than {} from table {}",
+    Some(Finding::ok(format!(
+        "outboxd run will delete {} older than {} from table {} ({KEEP_DAYS}).",
         quantity(rows, "delivered row", "delivered rows"),
         quantity(days, "day", "days"),
         table.name()
-    );
-    Some(match is_configured {
-        true => Finding::ok(format!("{message} ({KEEP_DAYS}).")),
-        false => Finding::hazard(
-            format!("{message}, because {KEEP_DAYS} is not set."),
-            advice(format!(
-                "set {KEEP_DAYS}=forever to keep them, or {KEEP_DAYS}={days} to accept the deletion"
-            )),
-        ),
-    })
+    )))
 }
 
 /// Returns a finding for the result of counting the rows that `run` would delete now.
 pub(crate) fn expired_rows_finding(
-    config: &Settings,
     table: &TableMapping,
     expired_count: Result<u64, Failure>,
 ) -> Option<Finding> {
     match expired_count {
-        Ok(rows) => finding(table, rows, config.is_set(KEEP_DAYS)),
-        Err(error) => Some(Finding::hazard(
+        Ok(rows) => finding(table, rows),
+        Err(error) => Some(Finding::unknown(
             format!(
                 "outboxd run will delete old delivered rows from table {}, but they could not be counted: {error}.",
                 table.name()
@@ -193,12 +174,22 @@ pub(crate) fn expired_rows_finding(
     }
 }
 
+/// Warns that delivered rows accumulate, if the file has left that open. A mapping describes an
+/// application's own table, whose rows are its own to delete.
+pub(super) fn check_is_chosen(config: &Settings) -> Option<Finding> {
+    let is_chosen = config.is_set(KEEP_DAYS) || config.is_set(MappingOptions::PENDING);
+    (!is_chosen).then(|| {
+        Finding::warning(
+            format!("Delivered events are never deleted, because {KEEP_DAYS} is not set."),
+            advice(format!(
+                "set {KEEP_DAYS}=7 to delete them after a week, or {KEEP_DAYS}=forever to keep them"
+            )),
+        )
+    })
+}
+
 /// Reports the number of rows that `run` would delete from a table now.
-pub(super) async fn preview(
-    session: &dyn PollSession,
-    config: &Settings,
-    table: &TableMapping,
-) -> Option<Finding> {
+pub(super) async fn preview(session: &dyn PollSession, table: &TableMapping) -> Option<Finding> {
     let count = async {
         let (mut after, mut total) = (None, 0);
         loop {
@@ -210,7 +201,7 @@ pub(super) async fn preview(
             }
         }
     };
-    expired_rows_finding(config, table, count.await)
+    expired_rows_finding(table, count.await)
 }
 
 /// Connects and reports the number of expired rows in every table that can be polled.
@@ -219,7 +210,7 @@ pub(crate) async fn preview_retention(config: PollConfig<'_>) -> Result<Vec<Find
     let mut planner = PollPlanner::new(config, "")?;
     let mut findings = Vec::new();
     for table in session.inspect(config.polling, &mut planner).await?.tables {
-        findings.extend(preview(&*session, config.common, &table).await);
+        findings.extend(preview(&*session, &table).await);
     }
     Ok(findings)
 }

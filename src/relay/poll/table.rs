@@ -160,7 +160,7 @@ impl PolledTable {
                 Instances::Single => DefaultMark::Unexamined,
                 Instances::Keys | Instances::Any => DefaultMark::Trusted,
             },
-            retention: Retention::new(config.common, now),
+            retention: Retention::new(now),
             stranded: StrandedWatch::new(now),
             dead_log: CountLog::default(),
             named_dead_rows: Vec::new(),

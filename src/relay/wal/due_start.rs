@@ -22,12 +22,13 @@ pub(crate) struct DueSnapshot {
 }
 
 impl DueStart {
-    /// Returns `None` unless [a first start is due](super::situation::Situation::is_first_start_due).
+    /// Returns `None` unless [a first start is due](super::situation::Situation::is_first_start_due), or
+    /// the existing slot is owed a snapshot.
     pub(crate) async fn find(
         database: &dyn SlotSession,
         survey: &Survey,
     ) -> Result<Option<Self>, SourceError> {
-        if !survey.situation.is_first_start_due() {
+        if !survey.situation.is_first_start_due() && !survey.situation.owes_snapshot() {
             return Ok(None);
         }
 

@@ -110,6 +110,7 @@ pub(super) fn event_from_message<'m>(
             return Some(Event::Message(EventMessage {
                 prefix: message.prefix,
                 content: message.content,
+                origin: cursor.origin(),
             }));
         }
         _ => return None,

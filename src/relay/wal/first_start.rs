@@ -1,7 +1,8 @@
 //! Creates the publication and the slot on the first start.
 //!
 //! The publication comes first, because a slot cannot see a newer publication. If rows must be sent
-//! or a table is awaited, the [`HoldingSlot`] comes next, and the configured slot last.
+//! or a table is awaited, the [`HoldingSlot`] comes next, and the configured slot last. If another tool
+//! has created that slot, it stays as it is, and is streamed after the rows.
 
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use super::failover::apply_failover;
 use super::findings::{AwaitedTable, check_narrowing, creation_options};
 use super::holding_slot::HoldingSlot;
 use super::partition_topics::check_partition_topics;
+use super::situation::Slot;
 use super::survey::Survey;
 use super::table_wait::TableWait;
 use crate::config::PostgresSettings;
@@ -42,9 +44,11 @@ pub(super) struct FirstStart<'c> {
     table_wait: TableWait<'c>,
     /// The server process that had the claim for the last snapshot.
     pub(super) claimant: Option<i32>,
+    /// The configured slot, as it was before the last snapshot.
+    pub(super) found_slot: Slot,
 }
 
-/// Existing rows that must be sent before the slot is created.
+/// Existing rows that must be sent before the slot is created or read.
 pub(crate) struct PendingSnapshot {
     /// The row count, formatted for messages.
     pub(crate) count: String,
@@ -69,6 +73,7 @@ impl<'c> FirstStart<'c> {
             holding_slot: HoldingSlot::new(config, gaps.clone()),
             table_wait: TableWait::new(config, status),
             claimant: None,
+            found_slot: Slot::Missing,
             gaps,
             status,
         }
@@ -169,6 +174,8 @@ impl<'c> FirstStart<'c> {
         let config = self.config;
         let source = &config.source;
         let (stream, related) = (&survey.facts.stream, &survey.related);
+        self.found_slot = survey.situation.slots.configured;
+
         let counted = count_existing_rows(&*session, &stream.tables).await;
         let counted = counted.or_log("the number of existing rows")?;
         let (count, total) =
@@ -182,6 +189,16 @@ impl<'c> FirstStart<'c> {
             if let Some(refusal) = check_partition_topics(outbox, stream, config) {
                 return Err(Failure::Unusable(refusal.to_string()));
             }
+        }
+
+        if stream.slot.is_some() {
+            return Ok(Some(PendingSnapshot {
+                count: count.unwrap_or_else(|| "0 rows".to_owned()),
+                total,
+                held: Some(self.hold_ahead_of_slot(&*session, survey).await?),
+                awaited_since,
+                session,
+            }));
         }
 
         // An earlier attempt has secured the position, but stored nothing.
@@ -263,6 +280,32 @@ impl<'c> FirstStart<'c> {
 
         let outcome = self.gaps.store().record_owner(session, true).await;
         self.limit_loss(session, outcome).await?;
+        Ok(held)
+    }
+
+    /// Marks the snapshot of an existing slot as unfinished, and returns the position of the mark.
+    async fn hold_ahead_of_slot(
+        &mut self,
+        session: &dyn SlotSession,
+        survey: &Survey,
+    ) -> Result<Lsn, SourceError> {
+        let note = self.gaps.observe_first_start(session).await?;
+
+        let failover = self.config.source.failover;
+        let held = match survey.situation.slots.holding {
+            Slot::At(held) => held,
+            _ => {
+                session
+                    .create_named_slot(&self.holding_slot.name, failover)
+                    .await?
+            }
+        };
+        if !self.holding_slot.has_note() {
+            self.holding_slot.on_held(session, note, true).await?;
+        }
+
+        // This comes last, because a slot whose connector is on record gets no snapshot without the mark.
+        self.gaps.store().record_owner(session, true).await?;
         Ok(held)
     }
 
@@ -369,7 +412,7 @@ impl<'c> FirstStart<'c> {
         Ok(snapshot)
     }
 
-    /// Creates the slot at the snapshot's position.
+    /// Creates the slot at the snapshot's position, unless the one that the snapshot was for is unchanged.
     ///
     /// Called once all rows are acknowledged. Waits and retries if the slot cannot be created yet,
     /// because a restart would resend the rows.
@@ -385,6 +428,13 @@ impl<'c> FirstStart<'c> {
 
         let slot = &self.config.source.slot;
         let holding_slot = &self.holding_slot.name;
+
+        if self.found_slot.exists() {
+            let configured = Slot::of(session.slot_facts(slot).await?.as_ref());
+            if configured.covers(self.found_slot) {
+                return Ok(());
+            }
+        }
 
         let mut last_message = String::new();
         while let Err(error) = self.holding_slot.copy(session).await {

@@ -111,6 +111,11 @@ impl FormerSlots {
         Self::search(database, store, stream.slot.is_none()).await
     }
 
+    /// Returns whether the same connector has read one of the slots.
+    pub(super) fn has_own(&self) -> bool {
+        self.recorded.iter().any(|slot| slot.is_own)
+    }
+
     async fn search(
         database: &dyn SlotSession,
         store: &WalStore,

@@ -2,7 +2,8 @@
 //!
 //! Every release takes the configured slot as proof that the snapshot is complete, so that slot must
 //! come last. Until then, the holding slot keeps the events that are inserted and deleted again, across
-//! any interruption. The configured slot is then copied from it, and it is dropped.
+//! any interruption. The configured slot is then copied from it, and it is dropped. If another tool has
+//! created the configured slot, a holding slot that is ahead of it says that its snapshot is unfinished.
 //!
 //! A snapshot that has begun is noted until it is complete. If the connector goes on without it, a gap
 //! takes the note's place first.
@@ -16,6 +17,7 @@ use tokio::time::sleep;
 use super::failover::apply_failover;
 use crate::config::PostgresSettings;
 use crate::model::{Lsn, SlotName};
+use crate::relay::gaps::ledger::OwedRows;
 use crate::relay::gaps::wal::{Abandonment, FirstStartNote, Gaps, SnapshotExtent, Stored};
 use crate::source::postgres::{
     SlotFacts, SlotSession, SourceError, StreamFacts, ignore_deferrable_error,
@@ -174,7 +176,7 @@ impl<'c> HoldingSlot<'c> {
             None => return Ok(()),
         };
 
-        let may_have_events = has_table || self.has_had_outbox() || source.messages.is_some();
+        let may_have_events = has_table || self.has_had_outbox() || self.config.expects_messages();
         let has_gap = self.note.as_ref().is_some_and(|note| note.gap.is_some());
         if may_have_events && !has_gap {
             // After a failover, only a note that the new server has too is from its past.
@@ -203,6 +205,41 @@ impl<'c> HoldingSlot<'c> {
             note.set_unfinished_snapshot(extent);
         }
         self.store(database).await
+    }
+
+    /// Returns the rows that an earlier attempt of an unfinished snapshot had to send.
+    pub(super) fn owed_rows(&self) -> Option<OwedRows> {
+        self.note.as_ref()?.owed_rows
+    }
+
+    /// Records the rows of a snapshot, unless an earlier attempt with the same settings has.
+    pub(super) async fn note_owed_rows(
+        &mut self,
+        database: &dyn SlotSession,
+        rows: OwedRows,
+    ) -> Result<(), SourceError> {
+        let is_noted = self
+            .owed_rows()
+            .is_some_and(|noted| noted.settings == rows.settings);
+        let Some(note) = self.note.as_mut().filter(|_| !is_noted && rows.count > 0) else {
+            return Ok(());
+        };
+        note.owed_rows = Some(rows);
+        self.store(database).await
+    }
+
+    /// Stores the gap for those rows, some of which are gone.
+    pub(super) async fn on_rows_deleted(
+        &mut self,
+        database: &dyn SlotSession,
+    ) -> Result<(), SourceError> {
+        if let Some(note) = &mut self.note {
+            self.gaps
+                .open_snapshot_gap(database, OwedRows::gap(), note)
+                .await?;
+            note.owed_rows = None;
+        }
+        self.store_loss(database).await
     }
 
     /// Stores a gap if an unfinished snapshot has rows that the first start will no longer send.
@@ -250,7 +287,9 @@ impl<'c> HoldingSlot<'c> {
         reason: Abandonment,
     ) -> Result<(), SourceError> {
         if let Some(note) = &self.note {
-            self.gaps.open_snapshot_gap(database, reason, note).await?;
+            self.gaps
+                .open_snapshot_gap(database, reason.to_gap(), note)
+                .await?;
         }
         self.settle_snapshot();
         self.store_loss(database).await
@@ -260,6 +299,7 @@ impl<'c> HoldingSlot<'c> {
         self.is_snapshot_settled = true;
         if let Some(note) = &mut self.note {
             note.set_unfinished_snapshot(SnapshotExtent::None);
+            note.owed_rows = None;
         }
     }
 

@@ -21,6 +21,7 @@ use super::resumption::Resumption;
 use super::skip_state::SkipState;
 use super::slot_guard::SlotGuard;
 use super::stored_rows::SpaceLimit;
+use super::unread_slot::OlderRowsJudge;
 use crate::config::PostgresSettings;
 use crate::model::{ErrorClass, Lsn, quantity};
 use crate::ops;
@@ -71,6 +72,7 @@ pub(in crate::relay) struct WalRelay<'c> {
     publication_start: PublicationStartCache,
     /// A callback that starts the tasks that run for the duration of a stream.
     start_tasks: &'c (dyn Fn() -> JoinSet<()> + Sync),
+    older_rows_judge: Option<OlderRowsJudge>,
     /// The event to skip, when the connector runs only for `outboxd skip`.
     skip_state: Option<SkipState>,
 }
@@ -81,6 +83,7 @@ impl<'c> WalRelay<'c> {
         context: RunContext<'c>,
         gaps: Gaps,
         start_tasks: &'c (dyn Fn() -> JoinSet<()> + Sync),
+        older_rows_judge: Option<OlderRowsJudge>,
         skip_state: Option<SkipState>,
     ) -> Self {
         let RunContext { stop, status, .. } = context;
@@ -110,6 +113,7 @@ impl<'c> WalRelay<'c> {
             stopped_at: None,
             publication_start: PublicationStartCache::default(),
             start_tasks,
+            older_rows_judge,
             skip_state,
         }
     }

@@ -9,12 +9,13 @@
 //! slot, sends the existing rows, and then creates the configured slot, which it [streams](Outcome::Stream).
 //! If that slot is lost, it [holds](Move::Hold) a new position in the recovery slot, stores the gap, and
 //! [refuses](Refusal::LostSlot) to go on until an operator [resumes](Situation::resumption). A slot that
-//! Debezium has created may first need a [conversion](Situation::conversion_step).
+//! Debezium has created may first need a [conversion](Situation::conversion_step), and one that nobody
+//! has read still [gets its snapshot](Situation::owes_snapshot).
 //!
 //! A step can be interrupted after any write. The slots and the store then show how far it has come, so
 //! the next plan continues. No write drops the only copy of a position, unless a gap covers it.
 
-use super::situation::{Fitness, Predecessor, Reader, Situation, Slot, Slots};
+use super::situation::{Fitness, OlderRows, Predecessor, Reader, Situation, Slot, Slots};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
@@ -28,6 +29,9 @@ pub(crate) enum Step {
     ContinuePublication,
     /// Lets gap detection see the server, and learns the slot's history from it.
     ReviewHistory,
+    /// Decides about the rows from before a slot that has no reader on record. It changes nothing, but reads
+    /// the topics, so only some commands take it.
+    JudgeOlderRows,
     /// Stores the gap that ends at the recovery slot's position.
     StoreLoss,
     Move(Move),
@@ -77,6 +81,8 @@ pub(crate) enum Refusal {
     Checklist,
     /// Debezium's options would change the snapshot that is due.
     NarrowedSnapshot,
+    /// Nothing tells whether the rows from before the slot have been sent.
+    UndecidedRows,
 }
 
 /// A change of the slots.
@@ -241,6 +247,14 @@ impl Situation {
                 refuse(Refusal::SlotPrecedesPublication),
             ),
             (is_unrecorded && record.is_marked, Step::Try(Trial::SlotAge)),
+            (
+                self.may_owe_older_rows() && self.obstacle().is_none(),
+                Step::JudgeOlderRows,
+            ),
+            (
+                self.may_narrow_snapshot && self.owes_snapshot(),
+                Step::Try(Trial::Narrowing),
+            ),
         ];
 
         let due = |(is_due, step): (bool, Step)| is_due.then_some(step);
@@ -259,6 +273,7 @@ impl Situation {
             Outcome::Refuse(refusal)
         } else if self.slots.configured.exists() {
             match self.reader {
+                Reader::None if self.owes_snapshot() => Outcome::FirstStart,
                 Reader::None => Outcome::Stream,
                 Reader::Outboxd | Reader::OtherClient => Outcome::StandBy,
             }
@@ -293,6 +308,8 @@ impl Situation {
             Some(Refusal::SlotUnavailable)
         } else if self.answers.is_snapshot_narrowed {
             Some(Refusal::NarrowedSnapshot)
+        } else if self.answers.older_rows == OlderRows::Undecided {
+            Some(Refusal::UndecidedRows)
         } else {
             is_unfit.then_some(Refusal::Checklist)
         }
@@ -306,6 +323,27 @@ impl Situation {
             && !self.is_store_unavailable
             && !self.is_converting()
             && !self.awaits_resumption()
+    }
+
+    /// Returns whether the configured slot may be one that another tool has just created for the connector.
+    pub(crate) fn may_owe_older_rows(&self) -> bool {
+        let answers = self.answers;
+        let has_past = self.record.was_seen_in_use
+            || self.record.has_unfinished_start
+            || self.slots.holding.exists()
+            || self.is_copied_slot
+            || answers.has_former_slot
+            || answers.has_former_publication;
+        self.takes_snapshot && answers.is_unread && !answers.has_unreadable_changes && !has_past
+    }
+
+    /// Returns whether the existing rows must be sent although the configured slot exists. Such a snapshot
+    /// is marked as unfinished by a holding slot that is ahead, which needs no store.
+    pub(crate) fn owes_snapshot(&self) -> bool {
+        let is_unfinished = self.takes_snapshot
+            && self.history.position.is_none()
+            && self.slots.configured.is_earlier_than(self.slots.holding);
+        is_unfinished || self.answers.older_rows == OlderRows::Owed
     }
 
     fn can_continue_predecessor(&self) -> bool {

@@ -13,6 +13,7 @@ use super::situation::Fitness;
 use super::slot_guard::{SlotGuard, record_owner};
 use super::standby::{stand_by, stand_by_during_first_start};
 use super::survey::Survey;
+use super::unread_slot::OlderRowsJudge;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, Lsn, Problem};
@@ -42,7 +43,7 @@ pub(crate) struct PreparedStream {
     pub(crate) update_evidence: UpdateEvidence,
     /// The state that was stored at the inspection.
     pub(crate) stored: Stored,
-    /// Existing rows that must be sent first. If set, the slot has not been created yet.
+    /// Existing rows that must be sent first. If set, the slot may not exist yet.
     pub(crate) pending_snapshot: Option<PendingSnapshot>,
     /// The findings, whose warnings have already been logged.
     pub(crate) findings: Vec<Finding>,
@@ -58,6 +59,7 @@ pub(super) struct WalPreflight<'p, 'c> {
     pub(super) warning_log: &'p mut WarningLog,
     pub(super) slot_guard: &'p mut SlotGuard,
     pub(super) first_start: &'p mut FirstStart<'c>,
+    pub(super) older_rows_judge: Option<OlderRowsJudge>,
     pub(super) slot_use: SlotUse,
     /// Whether this process has watched another instance read the slot.
     pub(super) has_stood_by: &'p mut bool,
@@ -92,8 +94,10 @@ impl WalPreflight<'_, '_> {
 
         let mut has_waited_for_slot = false;
         let mut is_takeover = false;
+        let mut needs_claim = false;
         let (survey, findings, pending_snapshot) = loop {
-            let (survey, outcome, warnings) = Box::pin(self.follow_plan(&*database)).await?;
+            let (survey, outcome, warnings) =
+                Box::pin(self.follow_plan(&*database, needs_claim)).await?;
             let findings = self.report(&survey, outcome, warnings, has_waited_for_slot)?;
             let stream = &survey.facts.stream;
 
@@ -124,6 +128,8 @@ impl WalPreflight<'_, '_> {
                         is_takeover = holder.is_relay();
                     }
                 }
+                // The slot exists. Another replica may have sent its snapshot by the time of the claim.
+                Outcome::FirstStart if !survey.situation.has_claim => needs_claim = true,
                 Outcome::FirstStart => {
                     let pending = self.first_start.run(database, &survey).await?;
                     if pending.is_none() {
@@ -162,18 +168,21 @@ impl WalPreflight<'_, '_> {
     }
 
     /// Takes the plan's steps up to its outcome, and returns that with the steps' warnings. If the slot
-    /// has no position, the session has then claimed it.
+    /// has no position, or the session `needs_claim` for a snapshot, it has then claimed the slot.
     async fn follow_plan(
         &mut self,
         database: &dyn SlotSession,
+        needs_claim: bool,
     ) -> Result<(Survey, Outcome, Vec<Finding>), Failure> {
-        let mut survey = self.observe(database, false).await?;
+        let mut survey = self.observe(database, false, needs_claim).await?;
         let (mut taken, mut warnings) = (Vec::new(), Vec::new());
         loop {
             let situation = survey.situation;
             let step = situation.next_step(&taken);
             if let Step::End(outcome) = step {
-                if situation.has_claim && situation.slots.configured.has_position() {
+                let is_settled =
+                    situation.slots.configured.has_position() && outcome != Outcome::FirstStart;
+                if situation.has_claim && is_settled {
                     database.release_claim().await?;
                 }
                 return Ok((survey, outcome, warnings));
@@ -182,7 +191,9 @@ impl WalPreflight<'_, '_> {
             taken.push(step);
             let effect = Box::pin(self.take(step, database, &mut survey, &mut warnings));
             if let Effect::Outdated = effect.await? {
-                survey = self.observe(database, situation.has_claim).await?;
+                survey = self
+                    .observe(database, situation.has_claim, needs_claim)
+                    .await?;
                 // If the store has refused the predecessor's state, that step would be due for ever.
                 taken.retain(|step| *step == Step::ContinuePredecessor);
             }
@@ -194,6 +205,7 @@ impl WalPreflight<'_, '_> {
         &mut self,
         database: &dyn SlotSession,
         had_claim: bool,
+        needs_claim: bool,
     ) -> Result<Survey, SourceError> {
         let config = self.config;
         let store = self.gaps.store();
@@ -202,6 +214,7 @@ impl WalPreflight<'_, '_> {
             config,
             self.monitor,
             self.first_start.claimant,
+            needs_claim,
             self.status,
         )
         .await?;
@@ -249,6 +262,20 @@ impl WalPreflight<'_, '_> {
             // The checklist explains a table that cannot be read.
             Step::Try(Trial::Narrowing) if survey.situation.checklist != Fitness::Met => {}
             Step::Try(trial) => Box::pin(survey.try_out(database, trial)).await?,
+            // Without a store, only this process knows that the slot follows its own snapshot.
+            Step::JudgeOlderRows if self.first_start.holding_slot.is_snapshot_settled() => {}
+            Step::JudgeOlderRows => {
+                let Some(judge) = self.older_rows_judge else {
+                    return Ok(Effect::StillValid);
+                };
+                let verdict = judge(survey).await?;
+
+                // The topics may have shown a part of a snapshot that another replica has just begun.
+                if database.slot_facts(&source.slot.holding()).await?.is_some() {
+                    return Ok(Effect::Outdated);
+                }
+                survey.set_older_rows(verdict);
+            }
             Step::AwaitStore => return Err(refusal(survey.state.wait().as_slice())),
             Step::ContinuePredecessor => {
                 let former = &survey.former_slots;
@@ -333,12 +360,6 @@ impl WalPreflight<'_, '_> {
 
         if let Some(finding) = survey.exclusive_finding(outcome) {
             return Err(finding.into());
-        }
-        // Without a store, only this process knows that the slot follows its own snapshot.
-        let is_own_slot = self.first_start.holding_slot.is_snapshot_settled();
-        if situation.answers.is_unread && !situation.answers.has_unreadable_changes && !is_own_slot
-        {
-            gaps.on_unread_slot();
         }
         if let Some(recovery) = &survey.related.recovery_slot
             && recovery.has_position()
@@ -425,6 +446,7 @@ async fn inspect_and_claim(
     config: &PostgresSettings,
     monitor: &ServerMonitor,
     last_claimant: Option<i32>,
+    needs_claim: bool,
     status: &ops::ConnectorStatus,
 ) -> Result<(Facts, bool), SourceError> {
     let options = &config.source;
@@ -445,8 +467,9 @@ async fn inspect_and_claim(
             .is_some();
         let facts = database.inspect(options, &report_wait).await?;
 
-        let has_stand_in = is_held || is_recovering;
-        let is_settled = |slot: &SlotFacts| !slot.is_lost() && (slot.active || !has_stand_in);
+        let may_be_starting = is_held || needs_claim || facts.stream.slot.is_none();
+        let may_change = may_be_starting || is_recovering;
+        let is_settled = |slot: &SlotFacts| !slot.is_lost() && (slot.active || !may_change);
         if facts.stream.slot.as_ref().is_some_and(is_settled) {
             return Ok((facts, false));
         }
@@ -454,7 +477,7 @@ async fn inspect_and_claim(
         match database.claim_slot(&options.slot).await {
             // The previous holder of the claim may have created everything.
             Ok(()) => return Ok((database.facts(options).await?, true)),
-            Err(SourceError::NotYet(reason)) if facts.stream.slot.is_none() && !is_recovering => {
+            Err(SourceError::NotYet(reason)) if may_be_starting && !is_recovering => {
                 if last_claimant.is_some()
                     && database.slot_claimant(&options.slot).await? == last_claimant
                 {

@@ -28,6 +28,8 @@ pub(crate) struct Situation {
     pub(crate) history: History,
     pub(crate) answers: Answers,
 
+    /// Whether `snapshot.mode` asks for the existing rows.
+    pub(crate) takes_snapshot: bool,
     /// `snapshot.mode=when_needed`
     pub(crate) snapshots_when_needed: bool,
     /// Whether one of Debezium's options that narrow a snapshot concerns an outbox.
@@ -40,7 +42,7 @@ pub(crate) struct Situation {
 /// The lasting slots of a connector. Their names are stored data, which earlier releases interpret.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Slots {
-    /// `slot.name`. Its existence says that the snapshot is complete.
+    /// `slot.name`. Its existence says that the snapshot is complete, unless the holding slot is ahead.
     pub(crate) configured: Slot,
     /// Keeps the first position until the configured slot may exist.
     pub(crate) holding: Slot,
@@ -115,6 +117,8 @@ pub(crate) struct History {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Answers {
     pub(crate) predecessor: Predecessor,
+    /// Whether the connector is on record with another slot.
+    pub(crate) has_former_slot: bool,
     /// Whether the slot was last read with another publication.
     pub(crate) has_former_publication: bool,
     /// Whether the configured publication may lack events that the former one has.
@@ -125,8 +129,21 @@ pub(crate) struct Answers {
     pub(crate) is_unread: bool,
     /// Whether that slot has changes from before the publication, which pgoutput cannot read.
     pub(crate) has_unreadable_changes: bool,
+    pub(crate) older_rows: OlderRows,
     /// Whether Debezium's options would change the snapshot that is due.
     pub(crate) is_snapshot_narrowed: bool,
+}
+
+/// What becomes of the rows that precede a slot for which no reader is on record.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum OlderRows {
+    /// The slot is streamed without a snapshot.
+    #[default]
+    LeftOut,
+    /// Nobody has read the slot, so it gets its snapshot.
+    Owed,
+    /// Only a person can tell whether they have been sent.
+    Undecided,
 }
 
 /// The slot that the connector has used under another `slot.name`.

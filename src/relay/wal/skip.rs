@@ -5,6 +5,7 @@ use tokio::task::JoinSet;
 
 use super::lifecycle::WalRelay;
 use super::skip_state::{SkipChoice, SkipRequest, SkipState};
+use super::unread_slot::OlderRowsJudge;
 use crate::config::PostgresSettings;
 use crate::model::{ErrorClass, Lsn};
 use crate::ops;
@@ -29,6 +30,7 @@ const MAX_ATTEMPTS: u32 = 10;
 /// found.
 pub(crate) async fn skip(
     servers: Arc<dyn SlotServer>,
+    judge: Option<OlderRowsJudge>,
     config: &PostgresSettings,
     stop: &Stop,
     status: &ops::ConnectorStatus,
@@ -50,6 +52,7 @@ pub(crate) async fn skip(
         },
         Gaps::new(config, servers.clone(), status),
         &JoinSet::new,
+        judge,
         Some(skip_state),
     );
     let connector = Box::pin(supervise(connector, ProcessMode::Alone)).await?;

@@ -1,6 +1,9 @@
 //! The initial snapshot, which sends the rows that predate the slot.
 
+mod deletions;
 pub(super) mod selection;
+
+use futures_util::future::try_join;
 
 use super::first_start::{FirstStart, PendingSnapshot};
 use super::prepare::PreparedStream;
@@ -12,6 +15,7 @@ use crate::ops;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::Failure;
 use crate::relay::event::scan::{ScanActivity, SnapshotSender};
+use crate::relay::gaps::ledger::OwedRows;
 use crate::relay::stop::Stop;
 use crate::source::postgres::{
     OutboxFacts, SlotReader, SlotServer, SlotSession, SourceError, StreamFacts,
@@ -82,7 +86,7 @@ impl InitialSnapshot<'_> {
         let activity = ScanActivity::default();
         let send = self.send_rows(
             &*reader,
-            (lsn, first_start.claimant),
+            (lsn, &mut *first_start),
             delivery,
             translator,
             &activity,
@@ -106,9 +110,14 @@ impl InitialSnapshot<'_> {
         let source = &self.config.source;
         let release = first_start.holding_slot.release(session);
         status.alive_during(release).await?;
+        if first_start.found_slot.exists() {
+            // The marker would assert that the publication predates the slot.
+            tracing::info!("Snapshot: {}.", activity.describe());
+            return Ok(());
+        }
+
         let store = first_start.holding_slot.gaps.store();
         status.alive_during(store.mark_slot(session)).await?;
-
         tracing::info!(
             slot = %source.slot,
             lsn = %lsn,
@@ -138,14 +147,21 @@ impl InitialSnapshot<'_> {
         let is_resumed = rows.held.is_some();
         let has_rows = rows.total > 0;
 
-        let start_snapshot = Box::pin(first_start.begin_snapshot(rows));
+        let start_snapshot = Box::pin(async {
+            self.check_owed_rows(&mut first_start.holding_slot).await?;
+            first_start.begin_snapshot(rows).await
+        });
         let (lsn, reader) = tokio::select! {
             biased;
             result = self.status.alive_during(start_snapshot) => result?,
             () = self.stop.requested() => return Err(Failure::Overdue),
         };
 
-        if is_resumed {
+        if first_start.found_slot.exists() {
+            tracing::info!(
+                "Snapshot: sending {count} before the existing slot is read. The rows that were written since it was created will be sent twice."
+            );
+        } else if is_resumed {
             tracing::info!(
                 "Snapshot: sending {count} before the slot is created at {lsn}, which was secured earlier. The rows that were written since will be sent twice. Older rows that were deleted before any attempt sent them are not sent."
             );
@@ -188,7 +204,7 @@ impl InitialSnapshot<'_> {
     async fn send_rows(
         &mut self,
         reader: &dyn SlotReader,
-        (position, claimant): (Lsn, Option<i32>),
+        (position, first_start): (Lsn, &mut FirstStart<'_>),
         delivery: &mut Delivery,
         translator: &mut EventTranslator,
         activity: &ScanActivity,
@@ -218,11 +234,18 @@ impl InitialSnapshot<'_> {
                 initial = Some((transaction, first.table.id));
             }
 
+            let next_xid = observer.observe(source, &[]).await?.next_xid;
             let outboxes = select_rows(config, &stream, session, self.since).await?;
             let rows = StoredRows::open(config, reader, outboxes, self.space_limit).await?;
-            Ok::<_, Failure>((observer, initial, rows))
+            let owed = OwedRows {
+                settings: self.hash_settings(),
+                count: rows.owed,
+                next_xid: Some(next_xid.0),
+                first_id: None,
+            };
+            Ok::<_, Failure>((observer, initial, rows, owed))
         });
-        let (observer, initial, rows) = tokio::select! {
+        let (observer, initial, rows, owed) = tokio::select! {
             biased;
             opened = status.alive_during(open) => opened?,
             () = self.stop.requested() => return Err(Failure::Overdue),
@@ -231,7 +254,7 @@ impl InitialSnapshot<'_> {
         self.prepared.stored.gaps.recall_skips(status);
         let watch = ReaderWatch {
             observer: &*observer,
-            claimant,
+            claimant: first_start.claimant,
             servers: self.servers,
             source,
         };
@@ -247,6 +270,11 @@ impl InitialSnapshot<'_> {
             position: Some(position),
             initial,
         };
-        rows.send(sender, watch, activity).await
+
+        // The store may have to wait for the brokers, which the reader must not do unwatched (rule R11).
+        let holding_slot = &mut first_start.holding_slot;
+        let note = async { Ok::<_, Failure>(holding_slot.note_owed_rows(&*observer, owed).await?) };
+        let send = rows.send(sender, watch, activity);
+        try_join(Box::pin(note), Box::pin(send)).await.map(drop)
     }
 }

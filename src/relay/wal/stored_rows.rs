@@ -29,6 +29,14 @@ pub(super) struct OutboxRows<'o> {
     pub(super) selection: RowSelection,
 }
 
+impl OutboxRows<'_> {
+    /// Returns whether consumers learn of a row's deletion, so that they need not have seen the row.
+    pub(super) fn are_deletes_sent(&self, config: &PostgresSettings) -> bool {
+        let tables = &config.source.tables;
+        tables.wanted_operations(self.table.name()).deletes
+    }
+}
+
 /// Rows that are ready to be sent.
 pub(super) struct StoredRows<'r> {
     config: &'r PostgresSettings,
@@ -36,6 +44,8 @@ pub(super) struct StoredRows<'r> {
     tables: Vec<(Table, RowSelection)>,
     /// `None` if the server has refused to count the rows.
     total: Option<u64>,
+    /// The number of rows whose events would be lost with them.
+    pub(super) owed: u64,
     /// The reader's server process, if its transaction is still open.
     open_transaction: Option<i32>,
 }
@@ -72,10 +82,14 @@ impl<'r> StoredRows<'r> {
 
         let is_ordered = order_rows(config, reader, &mut outboxes, method).await?;
         let (mut total, mut unordered) = (Some(0), Vec::new());
+        let mut owed = 0;
         for (rows, is_ordered) in outboxes.iter().zip(is_ordered) {
             let count = reader.count(&rows.table, &rows.selection).await;
             let count = count.unless_refused()?;
             total = total.zip(count).map(|(total, count)| total + count);
+            if !rows.are_deletes_sent(config) {
+                owed += count.unwrap_or_default();
+            }
             if !is_ordered && count.is_none_or(|count| count > 1) {
                 unordered.push(rows.table.name());
             }
@@ -97,6 +111,7 @@ impl<'r> StoredRows<'r> {
             reader,
             tables,
             total,
+            owed,
             open_transaction,
         })
     }

@@ -1,14 +1,18 @@
 //! Observes a connector's situation for `run` and for every command. It changes nothing.
 
+use std::fmt::Display;
+
 use super::conversion::{decode_external_slot, external_slot_finding};
 use super::findings::conversion::check_unfinished_conversion;
 use super::findings::{self, AwaitedTable, Checklist, SlotUse};
 use super::former_publication::FormerPublication;
 use super::former_slots::FormerSlots;
 use super::plan::{Outcome, Refusal, Step, Trial};
-use super::situation::{Answers, History, Reader, Record, Situation, Slot, Slots};
+use super::situation::{Answers, Fitness, History, Reader, Record, Situation, Slot, Slots};
 use super::slot_guard::{belongs_to_another, check_slot_owner, find_slot_owner};
-use super::unread_slot::{find_readable_start, is_slot_unread, unreadable_changes_finding};
+use super::unread_slot::{
+    OlderRowsVerdict, find_readable_start, is_slot_unread, unreadable_changes_finding,
+};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::relay::delivery::exactly_once::Guarantee;
@@ -35,6 +39,7 @@ pub(crate) struct Survey {
     pub(super) former_publication: Option<FormerPublication>,
     /// What the trials of the slot have found.
     of_trials: Vec<Finding>,
+    pub(crate) older_rows_finding: Option<Finding>,
     /// The questions that failed trials have left open.
     pub(crate) unknown: Vec<Finding>,
 }
@@ -119,13 +124,14 @@ impl Survey {
                 ..History::default()
             },
             answers: Answers::default(),
+            takes_snapshot: source.snapshot != SnapshotMode::NoData,
             snapshots_when_needed: source.snapshot == SnapshotMode::WhenNeeded,
             may_narrow_snapshot: findings::may_narrow_snapshot(stream, config),
             drops_slot_on_stop: source.drop_on_stop,
             is_exactly_once: Guarantee::for_wal(config).is_some(),
         };
 
-        Self {
+        let mut survey = Self {
             situation,
             store: store.clone(),
             facts,
@@ -139,8 +145,13 @@ impl Survey {
             former_slots: FormerSlots::default(),
             former_publication: None,
             of_trials: Vec::new(),
+            older_rows_finding: None,
             unknown: Vec::new(),
+        };
+        if survey.is_certain_first_start() && !config.guesses.is_empty() {
+            survey.situation.checklist = Fitness::Unmet;
         }
+        survey
     }
 
     pub(crate) fn config(&self) -> &PostgresSettings {
@@ -172,8 +183,17 @@ impl Survey {
             Trial::Narrowing => "Debezium's options would change the snapshot",
         };
         if let Err(error) = Box::pin(self.try_out(database, trial)).await {
-            self.unknown.push(findings::cannot_tell(question, error));
+            self.note_unknown(question, error);
         }
+    }
+
+    pub(in crate::relay) fn note_unknown(&mut self, question: &str, error: impl Display) {
+        self.unknown.push(findings::cannot_tell(question, error));
+    }
+
+    pub(in crate::relay) fn set_older_rows(&mut self, verdict: OlderRowsVerdict) {
+        self.situation.answers.older_rows = verdict.rows;
+        self.older_rows_finding = verdict.finding;
     }
 
     /// Runs a trial, and adds its answer to the situation.
@@ -191,6 +211,7 @@ impl Survey {
             Trial::Predecessor => {
                 self.former_slots = FormerSlots::find_for_start(database, store, stream).await?;
                 answers.predecessor = self.former_slots.judge_predecessor(stream, stored);
+                answers.has_former_slot = self.former_slots.has_own();
             }
             Trial::FormerPublication => {
                 let former = FormerPublication::find(database, store, stream, stored).await?;
@@ -206,8 +227,10 @@ impl Survey {
                 self.of_trials.extend(finding);
             }
             Trial::FirstRead => {
-                let owner = &self.owner;
-                answers.is_unread = is_slot_unread(database, source, stream, stored, owner).await?;
+                let can_store = self.state.is_writable();
+                answers.is_unread =
+                    is_slot_unread(database, source, stream, stored, &self.owner, can_store)
+                        .await?;
             }
             Trial::UnreadChanges => {
                 let start = find_readable_start(database, source, stream, stored).await?;
@@ -289,7 +312,9 @@ impl Survey {
     /// Describes the holding slot.
     pub(crate) fn holding_finding(&self) -> Option<Finding> {
         let holding = self.related.holding_slot.as_ref();
-        findings::check_holding_slot(holding, self.facts.stream.slot.as_ref(), self.config())
+        let slot = self.facts.stream.slot.as_ref();
+        let successor = slot.filter(|_| !self.situation.owes_snapshot());
+        findings::check_holding_slot(holding, successor, self.config())
     }
 
     /// Describes what the trials have found.
@@ -299,6 +324,7 @@ impl Survey {
             .former_slots
             .findings(&self.facts.stream, &self.stored, source);
         findings.extend(self.of_trials.iter().cloned());
+        findings.extend(self.older_rows_finding.clone());
         findings
     }
 
@@ -307,7 +333,26 @@ impl Survey {
     pub(crate) fn findings(&self, checklist: Checklist, of_slot: Vec<Finding>) -> Vec<Finding> {
         let mut findings = checklist.around(self.holding_finding().into_iter().chain(of_slot));
         findings.extend(self.trial_findings());
+        if self.is_certain_first_start() {
+            findings.extend(self.config().refuse_guesses());
+        }
         findings
+    }
+
+    /// Returns whether outboxd is known to have sent events of this connector, or to have begun to.
+    pub(super) fn has_run(&self) -> bool {
+        // A position is no evidence, because the conversion of a slot stores one too.
+        let mut states = self.inherited_state().into_iter().chain([&self.stored]);
+        self.situation.reader == Reader::Outboxd
+            || self.situation.record.was_seen_in_use
+            || states.any(|stored| stored.has_checkpoint() || stored.has_unfinished_start())
+    }
+
+    /// Returns whether outboxd has left no trace, although it would have. Without a store, a stopped
+    /// connector leaves none.
+    pub(super) fn is_certain_first_start(&self) -> bool {
+        let keeps_state = self.state.is_writable() && !self.situation.drops_slot_on_stop;
+        !self.has_run() && (keeps_state || !self.situation.has_publication)
     }
 
     /// Returns a checklist in which one outbox's error remains an error beside usable outboxes.

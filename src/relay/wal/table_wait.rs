@@ -196,7 +196,7 @@ impl<'c> TableWait<'c> {
             && waiting.held < target.position
             && !holding_slot.has_had_outbox()
             // Logical decoding messages are events that need no table.
-            && source.messages.is_none()
+            && !self.config.expects_messages()
             && database.are_unused(&waiting.awaited.incomplete).await?
         {
             holding_slot

@@ -1,21 +1,38 @@
 //! A slot that another tool, such as Patroni, has created, and that nobody has read yet.
 
+use futures_util::future::BoxFuture;
+
 use super::conversion::{TRIAL_TIMEOUT, limit_trial};
+use super::situation::OlderRows;
+use super::survey::Survey;
 use crate::model::finding::Finding;
 use crate::model::{Cause, Lsn, sql};
+use crate::relay::error::Failure;
 use crate::relay::gaps::wal::Stored;
 use crate::source::postgres::{
     Database, Decoding, SlotOwner, SlotSession, SlotTrial, SourceError, SourceOptions, StreamFacts,
 };
 
-/// Returns whether the slot exists, and the database has no trace of a reader. That is no proof, so it
-/// must never cause a row to be sent.
+/// What becomes of the rows that precede such a slot, with the finding that says so.
+#[derive(Default)]
+pub(crate) struct OlderRowsVerdict {
+    pub(in crate::relay) rows: OlderRows,
+    pub(in crate::relay) finding: Option<Finding>,
+}
+
+/// The function that reaches this verdict. It is passed in, because it audits the topics.
+pub(crate) type OlderRowsJudge =
+    fn(&Survey) -> BoxFuture<'static, Result<OlderRowsVerdict, Failure>>;
+
+/// Returns whether the slot exists, and the database has no trace of a reader. That alone is no proof,
+/// and must not cause a row to be sent.
 pub(super) async fn is_slot_unread(
     database: &dyn SlotSession,
     source: &SourceOptions,
     stream: &StreamFacts,
     stored: &Stored,
     owner: &SlotOwner,
+    can_store: bool,
 ) -> Result<bool, SourceError> {
     let is_idle = stream.slot.as_ref().is_some_and(|slot| {
         slot.is_in_this_database() && !slot.active && !slot.is_lost() && !slot.needs_conversion()
@@ -24,7 +41,9 @@ pub(super) async fn is_slot_unread(
         return Ok(false);
     }
 
-    Ok(database.observe(source, &[]).await?.is_slot_unread())
+    // With a store, outboxd would be on record even if the statistics have been reset.
+    let now = database.observe(source, &[]).await?;
+    Ok(now.is_slot_unread() || can_store && now.reads.transactions == 0)
 }
 
 /// Returns the position from which an unread slot can be read, if it has changes from before `setup`

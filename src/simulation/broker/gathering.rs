@@ -37,8 +37,10 @@ impl SinkProducer for WatchedProducer {
         self.0.enqueue(sequence, record)
     }
 
-    fn share_memory(&mut self, bytes: usize) -> usize {
-        self.0.share_memory(bytes)
+    /// A simulated share is smaller than one client, and would keep each topic on a single extra one.
+    fn share_memory(&mut self, _: usize) -> usize {
+        self.0.share_memory(1 << 30);
+        0
     }
 
     fn holds_records(&self) -> bool {

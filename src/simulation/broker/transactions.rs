@@ -153,14 +153,6 @@ impl TransactionalSink for BrokerAccess {
         Ok((Box::new(producer), Box::new(control)))
     }
 
-    async fn read_position(
-        &self,
-        _: &PositionTopic,
-    ) -> Result<Option<StoredValue>, TransactionSetupError> {
-        let position = self.exchange(|broker, _| broker.position()).await;
-        position.map(Some).ok_or_else(timed_out)
-    }
-
     async fn check_transactions(
         &self,
         _: &TransactionOptions,

@@ -121,6 +121,7 @@ impl Database for WalDatabase {
         let (stop, status) = (launch.context.stop, launch.context.status);
         let skip = relay::wal::skip(
             self.client(launch),
+            None,
             launch.config,
             stop,
             status,

@@ -128,6 +128,8 @@ fn holding_slot_that_is_replaced_while_the_note_is_unavailable_becomes_a_gap() {
         };
         check(options, &[Fault::Crash, fault], async |run| {
             run.commit_each(&vec![event("old"); 10]).await;
+            // The faults undo these. A loss of the snapshot's own rows would have a second gap.
+            run.commit_each(&vec![deleted("old"); 16]).await;
             run.remove_topic("claims");
             run.start(0);
             seconds(5).await;

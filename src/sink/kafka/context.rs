@@ -4,7 +4,7 @@
 //! causes an error instead of a crash.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -52,6 +52,8 @@ pub(crate) struct DeliveryContext {
     pub(super) trusted: TrustedCertificates,
     /// The clients besides the first, for the health check.
     pub(super) extra_clients: Mutex<Vec<Weak<ExtraProducer>>>,
+    /// The number of brokers at the latest attempt to add clients, or 0 before the first.
+    pub(super) broker_count: AtomicUsize,
     statistics: Mutex<LatestStatistics>,
     throttles: Mutex<Throttles>,
     throttle_log_limit: Mutex<RateLimit>,
@@ -103,6 +105,7 @@ impl DeliveryContext {
             oversized_batch: OversizedBatch::default(),
             trusted: TrustedCertificates::default(),
             extra_clients: Mutex::default(),
+            broker_count: AtomicUsize::default(),
             statistics: Mutex::default(),
             throttles: Mutex::default(),
             throttle_log_limit: Mutex::default(),
@@ -328,7 +331,9 @@ impl ProducerContext<OrderedPartitioner> for DeliveryContext {
         let (message, offset) = match result {
             Ok(message) => (message, Ok(message.offset())),
             Err((error, message)) => {
-                if error.rdkafka_error_code() == Some(RDKafkaErrorCode::MessageSizeTooLarge) {
+                use RDKafkaErrorCode::{MessageBatchTooLarge, MessageSizeTooLarge};
+                let code = error.rdkafka_error_code();
+                if matches!(code, Some(MessageSizeTooLarge | MessageBatchTooLarge)) {
                     self.oversized_batch.on_rejected(message);
                 }
                 (message, Err(error))

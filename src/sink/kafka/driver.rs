@@ -18,8 +18,7 @@ use crate::model::{HostPort, Partitioner, Record};
 use crate::sink::{
     BrokerError, Capabilities, CheckScope, DestinationLimit, Endpoint, NoTransactions, OffsetTopic,
     PositionTopic, ReadLimits, RecordStore, Reports, SinkDriver, SinkError, SinkProducer,
-    StoredValue, TopicReader, TransactionEvidence, TransactionOptions, TransactionSetupError,
-    TransactionalProducer, TransactionalSink,
+    TopicReader, TransactionEvidence, TransactionOptions, TransactionalProducer, TransactionalSink,
 };
 use crate::token::Tokens;
 
@@ -178,13 +177,6 @@ impl TransactionalSink for KafkaOptions {
     ) -> Result<TransactionalProducer, SinkError> {
         let (sink, transactions) = KafkaTransactions::open(self, options, reports)?;
         Ok((Box::new(sink), Box::new(transactions)))
-    }
-
-    async fn read_position(
-        &self,
-        topic: &PositionTopic,
-    ) -> Result<Option<StoredValue>, TransactionSetupError> {
-        topic.read(self).await
     }
 
     async fn check_transactions(

@@ -5,7 +5,17 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use crate::model::{Cause, ErrorClass};
 use crate::sink::failure::{DeliveryFailure, FailureRank, RetryDelay};
 
+const SEGMENT_HINT: &str = "; increase the topic's segment.bytes or reduce max.request.size";
+
 impl DeliveryFailure {
+    /// Returns the topic's setting that a rejected batch has exceeded, if its size was the reason.
+    pub(super) fn exceeded_batch_limit(&self) -> Option<&'static str> {
+        if self.hint == SEGMENT_HINT {
+            return Some("segment.bytes");
+        }
+        self.is_too_large.then_some("max.message.bytes")
+    }
+
     /// Creates a failure for a rejected record.
     pub(super) fn from_record_error(error: &KafkaError, topic: &str) -> Self {
         let summary = format!("could not deliver a record to topic {topic}");
@@ -163,9 +173,7 @@ fn classify(code: RDKafkaErrorCode) -> Classification {
              in '.' and '_', or a policy may forbid it",
         ),
         TopicAuthorizationFailed => blocked("; grant the client Write and Describe on the topic"),
-        MessageBatchTooLarge => {
-            blocked("; increase the topic's segment.bytes or reduce max.request.size")
-        }
+        MessageBatchTooLarge => blocked(SEGMENT_HINT),
         UnsupportedForMessageFormat => blocked(
             "; idempotent producers and headers require a topic with message.format.version 0.11 or newer",
         ),

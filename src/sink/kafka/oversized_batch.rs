@@ -1,8 +1,8 @@
 //! Tells a batch that exceeds its topic's limit from a record that does.
 //!
-//! The broker applies `max.message.bytes` to a whole batch, and rejects all of its records alike.
-//! The Java client then splits the batch, but librdkafka cannot. The next producer therefore uses
-//! batches of half that size. An event is blamed only once it has been rejected alone.
+//! The broker applies `max.message.bytes` and `segment.bytes` to a whole batch, and rejects all of its
+//! records alike. librdkafka cannot split a batch, so the next producer uses batches of half that size.
+//! An event is blamed only once it has been rejected alone.
 
 use parking_lot::Mutex;
 use rdkafka::message::{Headers, Message};
@@ -70,14 +70,14 @@ impl OversizedBatch {
     /// such request at least halves `batch.size`, so there can only be a few.
     pub(super) fn reinterpret(&self, failure: DeliveryFailure) -> DeliveryFailure {
         let rejected = self.rejected.lock();
-        let batch = match &*rejected {
-            Some(batch) if batch.count > 1 && failure.is_too_large() => batch,
+        let (batch, limit) = match (&*rejected, failure.exceeded_batch_limit()) {
+            (Some(batch), Some(limit)) if batch.count > 1 => (batch, limit),
             _ => return failure,
         };
 
         let half = batch.bytes / 2;
         let summary = format!(
-            "a batch of {} records exceeds max.message.bytes of topic {}",
+            "a batch of {} records exceeds {limit} of topic {}",
             batch.count, batch.topic
         );
         let reason = format!("continuing with batches of at most {half} bytes");
@@ -145,5 +145,13 @@ mod tests {
 
         let other = reinterpret(RDKafkaErrorCode::InvalidRecord, &[(0, 100); 3]);
         assert_eq!(other, BLAMED);
+    }
+
+    #[test]
+    fn batch_above_the_segment_size_is_halved_unless_it_is_one_record() {
+        let code = RDKafkaErrorCode::MessageBatchTooLarge;
+        let batch = reinterpret(code, &[(0, 100); 3]);
+        assert_eq!(batch, (ErrorClass::Rewind, Some(150)));
+        assert_eq!(reinterpret(code, &[(0, 100)]), (ErrorClass::Poison, None));
     }
 }

@@ -4,6 +4,8 @@
 //! accept records that follow a gap. A partition changes its client, and a topic its number of
 //! partitions, only while it has nothing in flight (rule R3).
 
+mod dealer;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -12,6 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 use rdkafka::producer::Partitioner;
 
 use crate::{clock, model};
+use dealer::{Dealer, TopicClients};
 
 /// The client that every producer has. It looks up the topics, and sends a partition's very first record.
 pub(crate) const FIRST_CLIENT: usize = 0;
@@ -63,17 +66,7 @@ pub(super) struct OrderedPartitioner {
 #[derive(Debug, Default)]
 struct State {
     topics: HashMap<String, TopicState>,
-    clients: Clients,
-}
-
-#[derive(Debug, Default)]
-struct Clients {
-    /// The number of clients besides the first.
-    extra: usize,
-    /// The number of times that a partition has been dealt to a client.
-    turns: usize,
-    /// The number of partitions that have records in flight.
-    busy_partitions: usize,
+    dealer: Dealer,
 }
 
 #[derive(Debug, Default)]
@@ -90,13 +83,14 @@ struct TopicState {
     keyless_partition: Option<(u32, Instant)>,
     /// Whether any record has been acknowledged.
     has_delivered: bool,
+    clients: TopicClients,
 }
 
 #[derive(Debug, Default)]
 struct PartitionState {
     client: usize,
-    /// The number of extra clients that were candidates when `client` was chosen.
-    extra_clients: usize,
+    /// The [deal](Dealer::current_deal) in which `client` was chosen.
+    deal: Option<usize>,
     in_flight: usize,
     /// Whether the first record through `client` has been acknowledged.
     is_open: bool,
@@ -121,16 +115,20 @@ impl OrderedPartitioner {
         partition: Option<i32>,
         key: Option<&[u8]>,
     ) -> Option<Route> {
-        let State { topics, clients } = &mut *self.state();
+        let State { topics, dealer } = &mut *self.state();
         let state = match topics.get_mut(topic) {
             Some(state) => state,
             None => topics.entry(topic.to_owned()).or_default(),
         };
 
         let partition = partition.or_else(|| self.select(state, key));
-        let route = state.admit(partition, clients);
+        let route = state.admit(partition, dealer);
         if state.is_unresolved() {
             self.may_have_unresolved.store(true, Ordering::Relaxed);
+        }
+
+        if route.is_some() && dealer.count_record(&mut state.clients) {
+            dealer.review(topics.values_mut().map(|topic| &mut topic.clients));
         }
         route
     }
@@ -171,7 +169,7 @@ impl OrderedPartitioner {
 
     /// Returns the number of partitions that have records in flight.
     pub(super) fn busy_partitions(&self) -> usize {
-        self.state().clients.busy_partitions
+        self.state().dealer.busy_partitions
     }
 
     /// Returns the number of a partition's records in flight, or `None` if it has never had any.
@@ -190,7 +188,19 @@ impl OrderedPartitioner {
     /// Spreads the partitions over this many clients besides the first. Each partition admits no
     /// further record until it has none in flight, and then moves.
     pub(super) fn set_extra_clients(&self, count: usize) {
-        self.state().clients.extra = count;
+        let State { topics, dealer } = &mut *self.state();
+        if std::mem::replace(&mut dealer.extra_clients, count) != count {
+            for topic in topics.values_mut() {
+                dealer.deal_again(&mut topic.clients);
+            }
+        }
+    }
+
+    /// Limits the memory for topics that are on several extra clients, and returns what they take.
+    pub(super) fn share_memory(&self, bytes: usize) -> usize {
+        let dealer = &mut self.state().dealer;
+        dealer.max_copy_bytes = bytes;
+        dealer.copy_bytes
     }
 
     /// Takes the number of partitions that the first client knows. Such a report can be old, so a
@@ -198,12 +208,13 @@ impl OrderedPartitioner {
     pub(super) fn compare_count(&self, topic: &str, count: u32) {
         if let Some(state) = self.state().topics.get_mut(topic) {
             state.partition_count.take_if(|known| *known != count);
+            state.clients.note_partitions(count as usize);
         }
     }
 
     /// Cancels the admission of a record that was not sent.
     pub(super) fn withdraw(&self, topic: &str, route: Route) {
-        let State { topics, clients } = &mut *self.state();
+        let State { topics, dealer } = &mut *self.state();
         let Some(state) = topics.get_mut(topic) else {
             return;
         };
@@ -212,7 +223,7 @@ impl OrderedPartitioner {
         // A record without a partition was its topic's only one, wherever the client has put it.
         for (number, partition) in &mut state.partitions {
             if route.partition.is_none_or(|own| own == *number) {
-                partition.remove_record(clients);
+                partition.remove_record(dealer, &mut state.clients);
             }
         }
     }
@@ -237,7 +248,7 @@ impl OrderedPartitioner {
 
     /// Records that the broker acknowledged a record for this partition.
     pub(super) fn on_delivered(&self, topic: &str, number: i32) {
-        let State { topics, clients } = &mut *self.state();
+        let State { topics, dealer } = &mut *self.state();
         let Some(state) = topics.get_mut(topic) else {
             return;
         };
@@ -246,7 +257,7 @@ impl OrderedPartitioner {
         let partition = state.partitions.entry(number).or_default();
         partition.is_known = true;
         partition.is_open = true;
-        partition.remove_record(clients);
+        partition.remove_record(dealer, &mut state.clients);
     }
 
     /// Returns the partition for a key, unless the number of partitions is unknown.
@@ -289,7 +300,7 @@ impl TopicState {
             || self.partitions.get(&number).is_some_and(|it| it.is_known)
     }
 
-    fn admit(&mut self, partition: Option<i32>, clients: &mut Clients) -> Option<Route> {
+    fn admit(&mut self, partition: Option<i32>, dealer: &mut Dealer) -> Option<Route> {
         // The record in flight could be assigned to any partition.
         if self.is_awaiting_metadata {
             return None;
@@ -301,9 +312,11 @@ impl TopicState {
             return self.is_awaiting_metadata.then_some(Route::LOOKUP);
         };
 
+        // A topic whose records name their partitions is counted only by the next statistics.
+        self.clients.note_partitions(self.partitions.len());
         let state = self.partitions.entry(number).or_default();
         Some(Route {
-            client: state.admit(clients)?,
+            client: state.admit(dealer, &mut self.clients)?,
             partition,
             is_first: !state.is_open,
         })
@@ -312,42 +325,41 @@ impl TopicState {
 
 impl PartitionState {
     /// Returns the client for a record, if one may be sent now.
-    fn admit(&mut self, clients: &mut Clients) -> Option<usize> {
-        let extra_clients = if self.is_known { clients.extra } else { 0 };
-        let must_move = self.extra_clients != extra_clients;
+    fn admit(&mut self, dealer: &mut Dealer, topic: &mut TopicClients) -> Option<usize> {
+        let deal = dealer.current_deal(topic).filter(|_| self.is_known);
+        let must_move = self.deal != deal;
         if self.in_flight > 0 && (must_move || !self.is_open) {
             return None;
         }
 
         if must_move {
-            self.assign(extra_clients, clients);
+            let client = deal.map_or(FIRST_CLIENT, |_| dealer.choose_client(topic));
+            self.assign(client, deal);
         }
-        self.add_record(clients);
+        self.add_record(dealer, topic);
         Some(self.client)
     }
 
-    /// Chooses the next client in turn. Nothing may be in flight.
-    fn assign(&mut self, extra_clients: usize, clients: &mut Clients) {
-        let mut client = FIRST_CLIENT;
-        if extra_clients > 0 {
-            // The first client is not paced, so it takes a share only if there is just one other.
-            let lowest = usize::from(extra_clients > 1);
-            client = extra_clients - clients.turns % (extra_clients + 1 - lowest);
-            clients.turns += 1;
-        }
-
+    /// Changes the partition's client. Nothing may be in flight.
+    fn assign(&mut self, client: usize, deal: Option<usize>) {
         self.is_open &= client == self.client;
         self.client = client;
-        self.extra_clients = extra_clients;
+        self.deal = deal;
     }
 
-    fn add_record(&mut self, clients: &mut Clients) {
-        clients.busy_partitions += usize::from(self.in_flight == 0);
+    fn add_record(&mut self, dealer: &mut Dealer, topic: &mut TopicClients) {
+        if self.in_flight == 0 {
+            dealer.busy_partitions += 1;
+            topic.busy_partitions += 1;
+        }
         self.in_flight += 1;
     }
 
-    fn remove_record(&mut self, clients: &mut Clients) {
-        clients.busy_partitions -= usize::from(self.in_flight == 1);
+    fn remove_record(&mut self, dealer: &mut Dealer, topic: &mut TopicClients) {
+        if self.in_flight == 1 {
+            dealer.busy_partitions -= 1;
+            topic.busy_partitions -= 1;
+        }
         self.in_flight = self.in_flight.saturating_sub(1);
     }
 }
@@ -362,18 +374,19 @@ impl Partitioner for OrderedPartitioner {
         count: i32,
         _: impl Fn(i32) -> bool,
     ) -> i32 {
-        let State { topics, clients } = &mut *self.state();
+        let State { topics, dealer } = &mut *self.state();
         let state = topics.entry(topic.to_owned()).or_default();
         let count = u32::try_from(count).unwrap_or_default().max(1);
         state.partition_count = Some(count);
         state.highest_count = state.highest_count.max(count);
+        state.clients.note_partitions(count as usize);
         state.keyless_partition = None;
         let selected = self.select(state, key).unwrap_or_default();
 
         if std::mem::take(&mut state.is_awaiting_metadata) {
             let partition = state.partitions.entry(selected).or_default();
-            partition.assign(0, clients);
-            partition.add_record(clients);
+            partition.assign(FIRST_CLIENT, None);
+            partition.add_record(dealer, &mut state.clients);
         }
         selected
     }

@@ -141,7 +141,7 @@ impl<C: KafkaClient> SinkProducer for OrderedProducer<C> {
     }
 
     fn share_memory(&mut self, bytes: usize) -> usize {
-        self.spread.share_memory(bytes)
+        self.spread.share_memory(bytes, self.client.context())
     }
 
     fn holds_records(&self) -> bool {

@@ -16,10 +16,9 @@ const TRANSACTIONAL_ID: &str = "transactional.id";
 const TRANSACTION_TIMEOUT: &str = "transaction.timeout.ms";
 /// Properties that no client takes from [`KafkaOptions::properties`]. A transactional producer gets
 /// its own from [`TransactionOptions`], and a second client with its ID would fence it.
-pub(crate) const TRANSACTION_PROPERTIES: [&str; 5] = [
+pub(crate) const TRANSACTION_PROPERTIES: [&str; 4] = [
     TRANSACTIONAL_ID,
     TRANSACTION_TIMEOUT,
-    TransactionOptions::FALLBACK,
     TransactionOptions::COMMIT_INTERVAL,
     "outboxd.exactly.once.event.hubs",
 ];

@@ -9,6 +9,7 @@ pub(super) mod extra_client;
 pub(super) mod health;
 mod paced_client;
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
@@ -23,9 +24,15 @@ pub(super) use paced_client::{PacingLimits, Release};
 
 /// The number of requests that an idempotent client has in flight on one connection.
 const REQUESTS_PER_CONNECTION: usize = 5;
-/// The part of a connector's memory share that an extra client takes, unless it trusts many
-/// certificates. Half of the share stays for events.
-const BYTES_PER_CLIENT: usize = 1024 * 1024;
+
+/// The memory of a client without its topics and certificates, and that of its thread, connection and
+/// histograms for each broker.
+const CLIENT_BYTES: usize = 256 * 1024;
+const BROKER_BYTES: usize = 280 * 1024;
+/// The memory that each client must leave for the topics, without which it would get few partitions.
+const TOPIC_RESERVE_BYTES: usize = 192 * 1024;
+/// The unit in which the clients' memory is reported. Each change restarts the window's growth.
+const REPORTED_BYTES: usize = 1024 * 1024;
 
 /// The time by which the periods with a queue must exceed those without. The gathered records of a
 /// backlog queue briefly even for a broker that keeps up, and a new broker is slow for about two seconds.
@@ -60,6 +67,21 @@ impl SpreadOptions {
         trust_store_bytes: 0,
         is_eager: false,
     };
+
+    /// Returns the memory of an extra client without its topics.
+    fn client_bytes(self, brokers: usize) -> usize {
+        CLIENT_BYTES + brokers.max(1) * BROKER_BYTES + self.trust_store_bytes
+    }
+
+    /// Returns the number of clients that a producer may have, with `bytes` for the extra ones.
+    fn limit(self, bytes: usize, brokers: usize) -> usize {
+        if self.is_eager {
+            return self.max_clients;
+        }
+
+        let affordable = bytes / (self.client_bytes(brokers) + TOPIC_RESERVE_BYTES);
+        self.max_clients.min(1 + affordable)
+    }
 }
 
 /// A request for further clients.
@@ -68,18 +90,28 @@ pub(crate) struct Demand {
     /// The number of clients that there are, which is also the index of the next one.
     pub(crate) clients: usize,
     pub(crate) limit: usize,
-    is_eager: bool,
+    /// The memory for all extra clients.
+    max_bytes: usize,
+    options: SpreadOptions,
 }
 
 impl Demand {
+    /// Returns the demand for a cluster with this many brokers, each of which costs a client memory.
+    fn with_brokers(self, brokers: usize) -> Self {
+        Self {
+            limit: self.options.limit(self.max_bytes, brokers),
+            ..self
+        }
+    }
+
     fn is_queue(self, busy_partitions: usize) -> bool {
-        self.is_eager || busy_partitions > REQUESTS_PER_CONNECTION * self.clients
+        self.options.is_eager || busy_partitions > REQUESTS_PER_CONNECTION * self.clients
     }
 
     /// Returns how many further clients would help a broker that leads this many partitions in use.
     fn missing_clients(self, partitions: usize, busy_partitions: usize) -> usize {
         let useful = match self.is_queue(busy_partitions) {
-            true if self.is_eager => self.limit,
+            true if self.options.is_eager => self.limit,
             // The first client keeps no partition.
             true => self.limit.min(partitions + 1),
             false => 0,
@@ -93,6 +125,10 @@ pub(super) struct Spread {
     options: SpreadOptions,
     /// The number of clients that the options and the memory share permit.
     limit: usize,
+    /// The half of the memory share that is not reserved for events.
+    max_bytes: usize,
+    /// The part of that half which the topics' copies have not taken.
+    max_client_bytes: usize,
     extra_clients: Vec<PacedClient>,
     pacing: PacingLimits,
     queue: QueueTime,
@@ -108,6 +144,8 @@ impl Spread {
             options,
             pacing,
             limit: 1,
+            max_bytes: 0,
+            max_client_bytes: 0,
             extra_clients: Vec::new(),
             queue: QueueTime::default(),
             opening: JoinSet::new(),
@@ -150,20 +188,31 @@ impl Spread {
     }
 
     /// Returns the part of the share that the clients take. None is added before the first call.
-    pub(super) fn share_memory(&mut self, bytes: usize) -> usize {
-        let client_bytes = BYTES_PER_CLIENT + self.options.trust_store_bytes;
-        let affordable = 1 + bytes / 2 / client_bytes;
-        self.limit = match self.options.is_eager {
-            true => self.options.max_clients,
-            false => self.options.max_clients.min(affordable),
-        };
-        self.extra_clients.len().min(affordable - 1) * client_bytes
+    pub(super) fn share_memory(&mut self, bytes: usize, context: &DeliveryContext) -> usize {
+        self.max_bytes = bytes / 2;
+        self.divide_memory(context)
+    }
+
+    /// Leaves the topics the memory that the clients do not need, and returns what both take.
+    fn divide_memory(&mut self, context: &DeliveryContext) -> usize {
+        let brokers = context.broker_count.load(Ordering::Relaxed);
+        let client_bytes = self.extra_clients.len() * self.options.client_bytes(brokers);
+        let room = self.max_bytes.saturating_sub(client_bytes);
+        let copy_bytes = context.partitions.share_memory(room);
+
+        self.max_client_bytes = self.max_bytes.saturating_sub(copy_bytes);
+        self.limit = self.options.limit(self.max_client_bytes, brokers);
+
+        let taken = client_bytes + copy_bytes;
+        taken.next_multiple_of(REPORTED_BYTES).min(self.max_bytes)
     }
 
     /// Call this after each poll, with whether that has brought acknowledgements. Never blocks.
     pub(super) fn after_poll(&mut self, first: &impl KafkaClient, has_acknowledged: bool) {
         if let Some(opened) = self.opening.try_join_next() {
             self.add(opened.unwrap_or_else(|error| Err(describe_task_error(error))));
+            // The topics' room must be known before their partitions are dealt.
+            self.divide_memory(first.context());
             let partitions = &first.context().partitions;
             partitions.set_extra_clients(self.extra_clients.len());
         }
@@ -178,7 +227,8 @@ impl Spread {
         let demand = Demand {
             clients: 1 + self.extra_clients.len(),
             limit: self.limit,
-            is_eager: self.options.is_eager,
+            max_bytes: self.max_client_bytes,
+            options: self.options,
         };
         if demand.clients >= demand.limit || !self.opening.is_empty() {
             return;
@@ -187,7 +237,8 @@ impl Spread {
         let now = clock::now();
         let context = first.context();
         let is_queue = demand.is_queue(context.partitions.busy_partitions());
-        let has_lasted = self.queue.observe(is_queue, has_acknowledged, now) || demand.is_eager;
+        let has_lasted =
+            self.queue.observe(is_queue, has_acknowledged, now) || self.options.is_eager;
         let is_due = has_lasted && has_acknowledged && now >= self.next_attempt;
         if is_due && context.throttles().longest().is_none() {
             self.opening.spawn(first.open_extra_clients(demand));
@@ -312,33 +363,30 @@ mod tests {
             let demand = Demand {
                 clients,
                 limit: 8,
-                is_eager: false,
+                max_bytes: 0,
+                options: SpreadOptions::ONE_CLIENT,
             };
             assert_eq!(demand.missing_clients(partitions, busy), expected);
         }
     }
 
     #[test]
-    fn memory_share_and_option_each_limit_the_clients() {
-        for (max_clients, mebibytes, trust_store_bytes, expected) in [
-            (8, 64, 0, 8),
-            (8, 6, 0, 4),
-            (8, 6, 1 << 20, 2),
-            (8, 1, 0, 1),
-            (2, 64, 0, 2),
+    fn memory_brokers_and_option_each_limit_the_clients() {
+        for (max_clients, mebibytes, trust_store_bytes, brokers, expected) in [
+            (32, 32, 0, 2, 32),
+            (32, 32, 0, 3, 26),
+            (32, 32, 0, 6, 16),
+            (32, 32, 1 << 20, 2, 17),
+            (32, 8, 0, 2, 9),
+            (32, 0, 0, 1, 1),
+            (2, 32, 0, 1, 2),
         ] {
             let options = SpreadOptions {
                 max_clients,
                 trust_store_bytes,
                 is_eager: false,
             };
-            let pacing = PacingLimits {
-                record_bytes: 0,
-                batch_bytes: 0,
-            };
-            let mut spread = Spread::new(options, pacing);
-            spread.share_memory(mebibytes << 20);
-            assert_eq!(spread.limit, expected);
+            assert_eq!(options.limit(mebibytes << 20, brokers), expected);
         }
     }
 }

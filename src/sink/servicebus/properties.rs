@@ -6,7 +6,7 @@ use fe2o3_amqp::types::messaging::{ApplicationProperties, MessageId, Properties}
 use fe2o3_amqp::types::primitives::{Binary, SimpleValue, Symbol};
 
 use super::namespace::NamespaceClient;
-use crate::model::{ERROR_HEADER_PREFIX, MessageProperty, Record};
+use crate::model::{ERROR_HEADER_PREFIX, Header, MessageProperty, Record};
 use crate::sink::MessagePreview;
 use crate::sink::failure::DeliveryFailure;
 use crate::sink::headers::{self, HeaderTarget, JSON_CONTENT_TYPE};
@@ -50,7 +50,8 @@ pub(super) fn from_record(
         )?;
     }
     if let Some(key) = record.key {
-        builder.set_key(headers::text(key).map_or_else(|| STANDARD.encode(key), String::from))?;
+        builder
+            .set_key(Header::decode_text(key).map_or_else(|| STANDARD.encode(key), String::from))?;
     }
     builder.finish()
 }

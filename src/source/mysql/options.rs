@@ -5,7 +5,7 @@ use std::time::Duration;
 use secrecy::SecretString;
 
 use crate::model::{Renewal, TableSelection};
-pub(crate) use crate::tls::Pem;
+pub(crate) use crate::tls::{Pem, TlsMode};
 
 /// Connection and table selection options for MySQL or MariaDB.
 #[derive(Debug, Clone)]
@@ -78,21 +78,6 @@ pub(crate) struct MySqlTlsOptions {
     pub(crate) ca: Option<Pem>,
     /// The client's certificate chain and its unencrypted key. One file can hold both.
     pub(crate) identity: Option<(Pem, Pem)>,
-}
-
-/// The value of `database.ssl.mode`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum TlsMode {
-    Disabled,
-    /// Encrypt if the server can, and verify nothing.
-    #[default]
-    Preferred,
-    /// Encrypt, and verify nothing.
-    Required,
-    /// Encrypt, and verify the certificate's chain.
-    VerifyCa,
-    /// Encrypt, and verify the certificate's chain and host name.
-    VerifyIdentity,
 }
 
 #[cfg(test)]

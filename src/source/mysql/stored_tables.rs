@@ -1,6 +1,7 @@
 //! Reads the outbox tables themselves, for snapshots, `audit`, `find` and `replay`.
 
 mod cursor;
+mod directory;
 mod row_reader;
 mod scan;
 mod statistics;

@@ -30,7 +30,7 @@ pub(super) fn policy(options: &MySqlOptions) -> Option<ClientTlsOptions> {
 /// Fails unless the mode allows a server that does not offer TLS.
 pub(super) fn allow_plain_text(options: &MySqlOptions) -> Result<(), MySqlError> {
     match options.tls.mode {
-        TlsMode::Disabled | TlsMode::Preferred => Ok(()),
+        TlsMode::Disabled | TlsMode::Allowed | TlsMode::Preferred => Ok(()),
         _ => Err(failure(options, "the server does not offer TLS")),
     }
 }

@@ -61,7 +61,7 @@ impl Polling {
 /// The column, retry and retention settings of a polled table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueOptions {
-    /// The retention of delivered rows (`outboxd.poll.keep.days`, 7).
+    /// The retention of delivered rows (`outboxd.poll.keep.days`, forever).
     pub keep: Keep,
     /// The number of rejections after which a row is dead (`outboxd.poll.max.attempts`, 10).
     pub max_attempts: i32,

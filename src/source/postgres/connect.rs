@@ -1,4 +1,4 @@
-//! Connection setup: server selection, sockets, TLS, authentication and message framing.
+//! Connection setup: server selection, sockets, TLS, authentication, message framing and the watchdog.
 
 pub(super) mod auth;
 pub(super) mod authenticated_stream;
@@ -11,3 +11,5 @@ pub(super) mod server_certificate;
 pub(super) mod server_list;
 pub(super) mod socket;
 pub(super) mod tls;
+pub(super) mod watchdog;
+pub(super) mod watched_socket;

@@ -19,14 +19,14 @@ mod tests;
 
 use std::collections::HashMap;
 use std::future::poll_fn;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use postgres_protocol::escape::escape_identifier;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{AsyncMessage, Client, NoTls, Statement};
@@ -34,7 +34,10 @@ use tokio_postgres::{AsyncMessage, Client, NoTls, Statement};
 use super::connect::authenticated_stream::AuthenticatedStream;
 use super::connect::connection::ServerMessage;
 use super::connect::login::{self, SessionKind};
+use super::connect::watchdog::Watchdog;
+use super::connect::watched_socket::CLOSE_TIMEOUT;
 use super::pooler::Backend;
+use super::session::observation::LastRecovery;
 use super::settings::{FAST_KEEPALIVE, NO_TIMEOUTS, POLLING, SQL_SESSION, TEXT_FORMAT};
 use super::stream::is_missing_publication;
 use super::version::require_supported_version;
@@ -49,7 +52,7 @@ pub(super) use requests::{TextRows, only_row};
 
 /// An ordinary SQL session for inspecting and preparing the server. Closed on drop.
 pub struct Database {
-    client: Client,
+    pub(super) client: Arc<Client>,
     server: Server,
     notified: Arc<Notify>,
     /// Whether the server has warned that it decodes a slot without its publication.
@@ -62,6 +65,10 @@ pub struct Database {
     guard: Mutex<String>,
     /// The time after which the client gives up a request and closes the connection.
     response_timeout: Mutex<Option<Duration>>,
+    pub(super) watchdog: Watchdog,
+    /// The signal that limits the time which the connection task has left, once this is dropped.
+    _on_drop: oneshot::Sender<()>,
+    pub(super) last_recovery: OnceLock<LastRecovery>,
     /// The columns whose time zones are read with a table's facts.
     pub(super) sent_times: SentTimes,
     /// The connection task. Exits when the client is dropped or the server closes the session.
@@ -99,8 +106,6 @@ pub(super) fn format_sql_target(table: &TableName, is_partitioned: bool) -> Stri
     }
 }
 
-/// The time for each response while a session is set up. A pooler can queue those requests.
-pub(super) const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time that the server has to report that its statement timeout has expired.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(10);
 
@@ -114,6 +119,14 @@ pub fn quoted(table: &TableName) -> String {
         escape_identifier(&table.schema),
         escape_identifier(&table.name)
     )
+}
+
+/// Returns when a dropped session has had its time to close. Its connection task would otherwise wait
+/// for ever for the response to a cancelled request.
+async fn abandon_after(dropped: oneshot::Receiver<()>, watchdog: Watchdog) {
+    let _ = dropped.await;
+    tokio::time::sleep(CLOSE_TIMEOUT).await;
+    watchdog.abandon();
 }
 
 impl Database {
@@ -169,18 +182,17 @@ impl Database {
         backend: Backend,
     ) -> Result<Self, SourceError> {
         let (mut database, backend_pid) = Self::log_in(options, server).boxed().await?;
-        database.set_response_timeout(Some(SETUP_TIMEOUT));
         if database
             .detect_pooler(options, backend_pid, backend)
             .await?
         {
             database.shared = Some(SharedBackend::default());
+            database.watchdog.release();
         }
         let name = [("application_name", APPLICATION_NAME)];
         database
             .set(&[SQL_SESSION, NO_TIMEOUTS, &name].concat())
             .await?;
-        database.set_response_timeout(None);
         Ok(database)
     }
 
@@ -190,6 +202,7 @@ impl Database {
         server: &Server,
     ) -> Result<(Self, Option<i32>), SourceError> {
         let connection = login::open(options, server, SessionKind::Sql).await?;
+        let (connection, watchdog) = connection.watched(options, server);
         let backend_pid = connection.backend_pid();
         let version = connection.major_version();
         let (client, mut connection) = tokio_postgres::Config::new()
@@ -203,9 +216,16 @@ impl Database {
         let notify = Arc::clone(&notified);
         let has_skipped_publication = Arc::new(AtomicBool::new(false));
         let has_skipped = Arc::clone(&has_skipped_publication);
+        let (on_drop, dropped) = oneshot::channel();
+        let mut overdue = Box::pin(abandon_after(dropped, watchdog.clone()));
         let session = async move {
             let result = loop {
-                match poll_fn(|cx| connection.poll_message(cx)).await {
+                let message = tokio::select! {
+                    biased;
+                    () = &mut overdue => break Ok(()),
+                    message = poll_fn(|cx| connection.poll_message(cx)) => message,
+                };
+                match message {
                     Some(Ok(AsyncMessage::Notification(_))) => notify.notify_one(),
                     Some(Ok(AsyncMessage::Notice(notice)))
                         if is_missing_publication(&ServerMessage::from(&notice)) =>
@@ -223,7 +243,7 @@ impl Database {
             result
         };
         let database = Self {
-            client,
+            client: Arc::new(client),
             server: server.clone(),
             notified,
             has_skipped_publication,
@@ -231,13 +251,14 @@ impl Database {
             prepared: Mutex::default(),
             guard: Mutex::default(),
             response_timeout: Mutex::default(),
+            watchdog,
+            _on_drop: on_drop,
+            last_recovery: OnceLock::new(),
             sent_times: options.tables.sent_times.clone(),
             session: tokio::spawn(session),
         };
 
-        database.set_response_timeout(Some(SETUP_TIMEOUT));
         require_supported_version(&database, version).await?;
-        database.set_response_timeout(None);
         Ok((database, backend_pid))
     }
 
@@ -251,6 +272,8 @@ impl Database {
         statement_timeout: Duration,
     ) -> Result<(), SourceError> {
         self.set_response_timeout(Some(statement_timeout + RESPONSE_MARGIN));
+        self.watchdog.release();
+
         self.set(&[TEXT_FORMAT, POLLING].concat()).await?;
         self.limit_statements(statement_timeout).await?;
         if self.has_shared_backend() {
@@ -263,8 +286,8 @@ impl Database {
         result.or_log("for new rows between polls").map(drop)
     }
 
-    /// Limits the wait for each response. A proxy that has stopped forwarding still answers TCP
-    /// keepalives, and the server's own timeouts are then never reported.
+    /// Limits the wait for each response, for a session whose statements are all short. Unlike the
+    /// watchdog, this also works behind a pooler.
     pub(super) fn set_response_timeout(&self, timeout: Option<Duration>) {
         *self.response_timeout.lock() = timeout;
     }

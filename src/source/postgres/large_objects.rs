@@ -1,6 +1,7 @@
 //! Looks up the number of a large object.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 
@@ -10,6 +11,8 @@ use crate::model::LargeObjects;
 
 /// Every role can see the numbers.
 const QUERY: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_largeobject_metadata WHERE oid = $1)";
+/// The watchdog cannot see a session behind a pooler.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[async_trait]
 impl LargeObjects for SourceOptions {
@@ -26,6 +29,7 @@ impl LargeObjects for SourceOptions {
 async fn look_up(options: &SourceOptions, number: u32) -> Result<bool, SourceError> {
     // The session holds nothing, so any pooler will do.
     let database = Database::connect_with(options, Backend::AnyWithLeases).await?;
+    database.set_response_timeout(Some(RESPONSE_TIMEOUT));
     let row = database
         .query_one("looking for a large object", QUERY, &[&number])
         .await?;

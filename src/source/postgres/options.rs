@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::{ClientCertificate, Password, ServerList, SourceError, TableSelection};
 use crate::model::{NameFilter, PublicationName, Renewal, SlotName};
+use crate::tls::TlsMode;
 
 /// Connection and capture settings of the PostgreSQL source.
 #[derive(Debug, Clone)]
@@ -86,6 +87,9 @@ impl SourceOptions {
 pub struct TlsOptions {
     /// `database.sslmode`.
     pub mode: SslMode,
+    /// Whether the user chose the mode. If not, only a verified or local server gets a token or a
+    /// cleartext password.
+    pub is_mode_explicit: bool,
     /// The CAs trusted to sign the server certificate (`database.sslrootcert`).
     pub authorities: Authorities,
     /// The client certificate (`database.sslcert`, `database.sslkey`).
@@ -102,7 +106,7 @@ pub enum Authorities {
 }
 
 /// `database.sslmode`, with libpq's meaning (PostgreSQL documentation, "SSL Support").
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SslMode {
     /// Never encrypted.
     Disable,
@@ -117,6 +121,19 @@ pub enum SslMode {
     VerifyCa,
     /// Like verify-ca, and the certificate must also match the host name.
     VerifyFull,
+}
+
+impl SslMode {
+    pub(crate) const fn from_mode(mode: TlsMode) -> Self {
+        match mode {
+            TlsMode::Disabled => Self::Disable,
+            TlsMode::Allowed => Self::Allow,
+            TlsMode::Preferred => Self::Prefer,
+            TlsMode::Required => Self::Require,
+            TlsMode::VerifyCa => Self::VerifyCa,
+            TlsMode::VerifyIdentity => Self::VerifyFull,
+        }
+    }
 }
 
 /// `publication.autocreate.mode`, with Debezium's meaning
@@ -162,6 +179,7 @@ impl SourceOptions {
             database: "app".to_owned(),
             tls: TlsOptions {
                 mode: SslMode::Disable,
+                is_mode_explicit: true,
                 authorities: Authorities::System,
                 client: None,
             },

@@ -13,7 +13,6 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use super::connect::login::wait_for_shutdown;
-use super::database::SETUP_TIMEOUT;
 use super::findings::{check_version, diagnose_login, idle_slot};
 use super::lock_wait::lock_waits;
 use super::queue::{LeaseTable, MatchedTables, open_transactions, polling_peers, unlock_rows};
@@ -121,9 +120,7 @@ impl MappableSource for SourceOptions {
     async fn connect_mapped(&self, mapping: &MappingOptions) -> Result<Box<dyn PollSession>> {
         let database = Database::connect_with(self, Backend::for_polling(mapping)).await?;
         // Every command must evaluate the mapping's SQL in the same time zone as `run`.
-        database.set_response_timeout(Some(SETUP_TIMEOUT));
         database.set(TEXT_FORMAT).await?;
-        database.set_response_timeout(None);
         Ok(Box::new(Session {
             database,
             options: Mapped {

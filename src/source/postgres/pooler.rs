@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::database::SETUP_TIMEOUT;
 use super::{Database, SourceError, SourceOptions};
 use crate::model::MappingOptions;
 
@@ -52,14 +51,20 @@ impl Database {
         backend: Backend,
     ) -> Result<bool, SourceError> {
         // Poolers report a synthetic process id, but so do some proxies that do not share sessions.
-        if reported_pid == Some(self.backend().await?) {
+        let pid = self.backend().await?;
+        if reported_pid == Some(pid) {
+            self.watchdog.confirm_pid(pid);
             return Ok(false);
         }
         // With leases nothing depends on the answer, and assuming the worst needs no probe.
         if backend != Backend::AnyWithLeases {
             let (other, _) = Self::log_in(options, self.server()).await?;
-            other.set_response_timeout(Some(SETUP_TIMEOUT));
-            if !self.shares_its_process_with(&other).await? {
+            let is_shared = self.shares_its_process_with(&other).await;
+            // Its process id is invented, and a full pool may never have given it a process.
+            other.watchdog.release();
+
+            if !is_shared? {
+                self.watchdog.confirm_pid(pid);
                 return Ok(false);
             }
         }

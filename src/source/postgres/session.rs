@@ -4,7 +4,7 @@
 //!
 //! - `slot` creates, moves and drops them, and `holding_slot` has the facts for a first start.
 //! - `slot_owner` and `identity` tell whose a slot is, and `slot_record` where it was left.
-//! - `temporary_copy` lets SQL decode one without moving it.
+//! - `temporary_copy` lets SQL decode one without moving it, and `unread_slot` examines another tool's.
 //! - `slot_trial` tries a slot with pgoutput, and `slot_conversion` gives it that plug-in.
 //! - `takeover` waits for a free slot, `standbys` inspects the standby servers, and `switchover`
 //!   finds a new primary.
@@ -82,5 +82,6 @@ mod temporary_copy;
 #[cfg(test)]
 mod tests;
 pub(super) mod time_zone;
+mod unread_slot;
 mod visibility;
 mod wait_marker;

@@ -25,6 +25,10 @@ pub(super) const NO_TIMEOUTS: &[Setting<'_>] = &[
     ("transaction_timeout", "0"),
 ];
 
+/// Has the server end a transaction whose client has sent nothing, or read nothing, for 20 s.
+pub(super) const SILENCE_LIMITS: &str =
+    "SET LOCAL idle_in_transaction_session_timeout = '20s'; SET LOCAL tcp_user_timeout = '20s'";
+
 /// Overrides role, database and server settings that could delay or block outboxd's statements.
 /// Queries fail instead of omitting rows that a row-level security policy hides. Writes do not wait
 /// for synchronous standbys, because they would hang if one is unavailable. Constants in row

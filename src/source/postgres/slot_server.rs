@@ -285,6 +285,7 @@ slot_session! {
         // Snapshots and backfills
         fn outboxes_with_data<'o>(outboxes: &'o [OutboxFacts]) -> Vec<&'o OutboxFacts>;
         fn count_rows(table: &CapturedTable, limit: i64) -> i64;
+        fn count_waiting_events(options: &SourceOptions) -> Option<u64>;
         fn stored_size(tables: &[RelationId]) -> StoredSize;
         fn backend() -> i32;
         fn is_blocking(backend: i32) -> bool;

@@ -154,12 +154,14 @@ impl ReplicationStream {
         Ok((stream, inbound, system))
     }
 
-    async fn open_session(
+    /// Opens a watched replication connection with the stream's settings.
+    pub(super) async fn open_session(
         options: &SourceOptions,
         server: &Server,
         wal_sender_timeout: Option<Duration>,
     ) -> Result<Connection, SourceError> {
-        let mut connection = login::open(options, server, SessionKind::Replication).await?;
+        let connection = login::open(options, server, SessionKind::Replication).await?;
+        let (mut connection, _) = connection.watched(options, server);
         let settings = session_settings(connection.major_version(), wal_sender_timeout);
         connection
             .execute("setting up the session", &settings)
@@ -172,7 +174,7 @@ impl ReplicationStream {
         slot: &str,
         mut connection: Connection,
     ) -> Result<(Self, Inbound), SourceError> {
-        let backend_pid = backend_pid(&mut connection).await?;
+        let backend_pid = connection.query_backend_pid().await?;
 
         let command = start_command(options, slot);
         let (io, inbound, server) = connection
@@ -397,17 +399,9 @@ fn invalid_response(operation: &'static str) -> SourceError {
     }
 }
 
-async fn backend_pid(connection: &mut Connection) -> Result<i32, SourceError> {
-    const OPERATION: &str = "querying the backend process id";
-    let query = "SELECT pg_catalog.pg_backend_pid()";
-    let row = connection.query_row(OPERATION, query).await?;
-    let backend_pid = row.first().cloned().flatten();
-    backend_pid
-        .and_then(|text| text.parse().ok())
-        .ok_or_else(|| invalid_response(OPERATION))
-}
-
-async fn identify_system(connection: &mut Connection) -> Result<SystemIdentity, SourceError> {
+pub(super) async fn identify_system(
+    connection: &mut Connection,
+) -> Result<SystemIdentity, SourceError> {
     const OPERATION: &str = "identifying the server";
     let row = connection.query_row(OPERATION, "IDENTIFY_SYSTEM").await?;
     let column = |index: usize| row.get(index).cloned().flatten().unwrap_or_default();

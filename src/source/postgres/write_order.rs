@@ -10,18 +10,24 @@ use crate::source::table::Table;
 ///
 /// A sequence that caches hands out blocks of numbers to sessions, and one with a larger increment to
 /// applications such as Hibernate. Each writer then uses up its own block, so the numbers are no order.
+///
+/// It has no join. With the stale statistics that follow the creation of many tables, the planner would
+/// repeat the other side for every sequence.
 pub(super) const IS_SEQUENCE: &str = "(a.attnotnull
     AND a.atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype, 'numeric'::regtype)
-    AND EXISTS (SELECT FROM pg_catalog.pg_sequence s
-        WHERE s.seqcache = 1 AND s.seqincrement = 1 AND NOT s.seqcycle AND s.seqrelid = ANY (ARRAY(
+    AND EXISTS (SELECT FROM (
             SELECT p.objid FROM pg_catalog.pg_depend p
             WHERE p.refclassid = 'pg_catalog.pg_class'::regclass AND p.refobjid = a.attrelid
               AND p.refobjsubid = a.attnum AND p.classid = p.refclassid AND p.deptype = 'i'
             UNION ALL
-            SELECT p.refobjid FROM pg_catalog.pg_attrdef f
-            JOIN pg_catalog.pg_depend p ON p.classid = 'pg_catalog.pg_attrdef'::regclass AND p.objid = f.oid
-            WHERE f.adrelid = a.attrelid AND f.adnum = a.attnum AND p.refclassid = 'pg_catalog.pg_class'::regclass
-              AND pg_catalog.pg_get_expr(f.adbin, f.adrelid) ~ '^nextval[(][^()]*[)]$'))))";
+            SELECT p.refobjid FROM pg_catalog.pg_depend p
+            WHERE p.classid = 'pg_catalog.pg_attrdef'::regclass AND p.refclassid = 'pg_catalog.pg_class'::regclass
+              AND p.objid = (SELECT f.oid FROM pg_catalog.pg_attrdef f
+                             WHERE f.adrelid = a.attrelid AND f.adnum = a.attnum
+                               AND pg_catalog.pg_get_expr(f.adbin, f.adrelid) ~ '^nextval[(][^()]*[)]$')
+            OFFSET 0) AS source (id)
+        WHERE (SELECT s.seqcache = 1 AND s.seqincrement = 1 AND NOT s.seqcycle
+               FROM pg_catalog.pg_sequence s WHERE s.seqrelid = source.id)))";
 
 /// The number of a row's statement. Unlike the transaction ID, it ascends across savepoints.
 const STATEMENT: &str = "cmin::text::int8";

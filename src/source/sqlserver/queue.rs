@@ -3,6 +3,7 @@
 //! Columns are detected in the same way as for PostgreSQL.
 //!
 //! - `catalog`, `columns` and `indexes` read the catalog, and `survey` samples tables for `init`.
+//! - `directory` lists all tables, for the search for unlisted outboxes.
 //! - `inspect` builds a table's mapping, and `validation` checks its SQL.
 //! - `dialect` and `shared` connect `source::sql`, which has the conditions, counts and dead rows.
 //! - `identity` selects rows by their key, and `access_path` keeps such statements off other rows.
@@ -23,6 +24,7 @@ mod catalog;
 mod cleanup;
 mod columns;
 mod dialect;
+mod directory;
 mod held_rows;
 mod identity;
 mod indexes;

@@ -12,6 +12,11 @@ use crate::translate::position::{Position, SnapshotMarker};
 /// The envelope of one table.
 pub(super) struct EnvelopeFormat {
     pub(super) schema: Arc<Schema>,
+    source: SourceFormat,
+}
+
+/// The source block of one table, or of logical decoding messages.
+pub(super) struct SourceFormat {
     layout: Layout,
     version: String,
     topic_prefix: String,
@@ -37,21 +42,10 @@ impl EnvelopeFormat {
         (topic_prefix, table): (&str, &TableName),
         options: &ChangeOptions,
     ) -> Self {
-        let version = options.version;
-        let layout = Layout {
-            has_table_markers: version.major >= 2,
-            has_fine_times: version >= DebeziumVersion::new(2, 6),
-            is_transaction_last: version < DebeziumVersion::new(2, 7),
-            has_origin: version >= DebeziumVersion::new(3, 5),
-        };
-
+        let source = SourceFormat::new(topic_prefix, table.clone(), options);
         Self {
-            schema: Arc::new(envelope_schema(name, row, version, layout)),
-            layout,
-            version: format!("{version}.0.Final"),
-            topic_prefix: topic_prefix.to_owned(),
-            database: options.database.clone(),
-            table: table.clone(),
+            schema: Arc::new(envelope_schema(name, row, options.version, source.layout)),
+            source,
         }
     }
 
@@ -64,10 +58,11 @@ impl EnvelopeFormat {
         origin: Option<&ReplicationOrigin>,
     ) -> Part {
         let nanos = i64::try_from(clock::unix_time().as_nanos()).unwrap_or(i64::MAX);
+        let xid = Data::Integer(position.begin.xid.0.into());
         let mut values = vec![
             before,
             after,
-            self.source(position, origin),
+            self.source.fill(position, xid, origin),
             Data::Null,
             operation.into(),
             Data::Integer(nanos / 1_000_000),
@@ -75,11 +70,39 @@ impl EnvelopeFormat {
             Data::Integer(nanos),
         ];
 
-        self.layout.arrange_envelope(&mut values);
+        self.source.layout.arrange_envelope(&mut values);
         Part::new(Arc::clone(&self.schema), Data::Struct(values))
     }
+}
 
-    fn source(&self, position: &Position, origin: Option<&ReplicationOrigin>) -> Data {
+impl SourceFormat {
+    pub(super) fn new(topic_prefix: &str, table: TableName, options: &ChangeOptions) -> Self {
+        let version = options.version;
+        Self {
+            layout: Layout {
+                has_table_markers: version.major >= 2,
+                has_fine_times: version >= DebeziumVersion::new(2, 6),
+                is_transaction_last: version < DebeziumVersion::new(2, 7),
+                has_origin: version >= DebeziumVersion::new(3, 5),
+            },
+            version: format!("{version}.0.Final"),
+            topic_prefix: topic_prefix.to_owned(),
+            database: options.database.clone(),
+            table,
+        }
+    }
+
+    pub(super) fn schema(&self, version: DebeziumVersion) -> Schema {
+        source_schema(version, self.layout)
+    }
+
+    /// Returns the block of the event at this position.
+    pub(super) fn fill(
+        &self,
+        position: &Position,
+        xid: Data,
+        origin: Option<&ReplicationOrigin>,
+    ) -> Data {
         let micros = position.begin.commit_time.unix_micros();
         let snapshot = match position.snapshot {
             None => Data::Null,
@@ -107,7 +130,7 @@ impl EnvelopeFormat {
             Data::Integer(micros.saturating_mul(1000)),
             self.table.schema.as_str().into(),
             self.table.name.as_str().into(),
-            Data::Integer(position.begin.xid.0.into()),
+            xid,
             Data::Integer(number(position.lsn)),
             Data::Null,
             origin_name,
@@ -232,7 +255,7 @@ fn source_schema(version: DebeziumVersion, layout: Layout) -> Schema {
     }
 }
 
-fn transaction_schema(version: DebeziumVersion) -> Schema {
+pub(super) fn transaction_schema(version: DebeziumVersion) -> Schema {
     let fields = [
         field("id", Schema::text()),
         field("total_order", Schema::required(Kind::Int64)),
@@ -246,7 +269,7 @@ fn transaction_schema(version: DebeziumVersion) -> Schema {
     }
 }
 
-fn field(name: &str, schema: Schema) -> Field {
+pub(super) fn field(name: &str, schema: Schema) -> Field {
     Field {
         name: name.into(),
         schema,

@@ -227,3 +227,39 @@ fn older_versions_have_their_own_fields_markers_and_times() {
         assert!(value.contains(marker) && value.contains(time), "{value}");
     }
 }
+
+/// Returns the text of a message's value with `StringConverter`, and the version of its schema.
+fn message_text(version: DebeziumVersion) -> (String, Option<i32>) {
+    let options = ChangeOptions {
+        version,
+        ..ChangeOptions::default()
+    };
+    let converters = convert::Options {
+        key: Converter::String,
+        value: Converter::String,
+        header: Converter::String,
+        modes: Modes::default(),
+    };
+    let format = MessageFormat::new("app", &options, &converters);
+    let record = format.record("audit", b"one", Position::outside_wal(), None);
+
+    let schema = record.value.schema.unwrap();
+    let bytes = converters.value.bytes(&schema, &record.value.data);
+    (
+        String::from_utf8(bytes.unwrap().unwrap()).unwrap(),
+        schema.version,
+    )
+}
+
+#[test]
+fn message_content_is_never_a_placeholder_in_any_version() {
+    for (major, minor, expected_version) in [(1, 9, None), (2, 7, Some(1)), (3, 0, Some(1))] {
+        let (text, version) = message_text(DebeziumVersion::new(major, minor));
+
+        assert!(
+            text.ends_with("message=Struct{prefix=audit,content=b25l}}"),
+            "{text}"
+        );
+        assert_eq!(version, expected_version);
+    }
+}

@@ -60,6 +60,7 @@ fn message_whose_payload_no_schema_fits_is_sent() {
     let event = Event::Message(EventMessage {
         prefix: "outbox",
         content,
+        origin: None,
     });
 
     for (schemas, expected) in [
@@ -107,6 +108,7 @@ fn oversized_message_is_refused_and_keeps_its_id() {
     let message = || EventMessage {
         prefix: "outbox",
         content: content.as_bytes(),
+        origin: None,
     };
     let mut translator = translator(expanding(false, "kind:header"));
 

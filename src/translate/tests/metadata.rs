@@ -37,6 +37,7 @@ fn events() -> [Event<'static>; 2] {
     let message = EventMessage {
         prefix: "outbox",
         content: MESSAGE.as_bytes(),
+        origin: None,
     };
     [row(Some(r#"{"a":1}"#)), Event::Message(message)]
 }

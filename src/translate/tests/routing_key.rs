@@ -60,6 +60,7 @@ fn logical_message_has_the_same_address_as_a_row() {
     let message = Event::Message(EventMessage {
         prefix: "outbox",
         content: br#"{"id":7,"kind":"paid"}"#,
+        origin: None,
     });
     let mut translator = translator(config);
     assert_eq!(address(&mut translator, &message).unwrap(), "|paid.7");

@@ -139,6 +139,7 @@ fn message_has_its_context_in_a_string_or_an_object() {
         let event = Event::Message(EventMessage {
             prefix: "outbox",
             content: content.as_bytes(),
+            origin: None,
         });
         let expected = format!("orders|7|k|traceparent={PARENT},id=7");
         assert_eq!(describe(translator, &event), expected);

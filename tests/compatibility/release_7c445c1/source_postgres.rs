@@ -632,11 +632,6 @@ implements!(TemporarySlot: Send + Sync);
 async_fn!(TemporarySlot::keep_as(this: &TemporarySlot, slot: &SlotName, session: &Database) -> Result<(), SourceError>);
 async_fn!(TemporarySlot::let_standbys_keep(this: &mut TemporarySlot, slot: &SlotName) -> Result<(), SourceError>);
 
-structure!(TlsOptions {
-    mode: SslMode,
-    authorities: Authorities,
-    client: Option<ClientCertificate>,
-});
 implements!(TlsOptions: Clone + Debug + Eq + Send + Sync);
 
 same_type!(postgres::UnmatchedEntry, UnmatchedEntry);

@@ -20,6 +20,7 @@ fn setup(database: &TestDatabase, table: &str) -> Setup {
     setup.use_polling();
     setup.set("table.include.list", &format!("public.{table}"));
     setup.set("topic.prefix", &database.name);
+    setup.set("outboxd.poll.keep.days", "7");
     setup
 }
 

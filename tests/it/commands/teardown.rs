@@ -246,6 +246,84 @@ async fn slot_that_may_be_another_readers_is_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn slot_that_only_another_client_has_read_is_kept() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let name = &database.name;
+    let setup = wal_setup(&database);
+    setup.run_command("setup", &["--apply"]).assert_exit(0, &[]);
+
+    database.insert_unchecked_event("CLM-1", "{}").await;
+    let read = format!(
+        "SELECT pg_logical_slot_get_binary_changes('{name}', NULL, NULL, 'proto_version', '1', 'publication_names', '{name}')"
+    );
+    database.execute(&read).await;
+    let reads = format!(
+        "SELECT max(slot_name) FROM pg_stat_replication_slots WHERE slot_name = '{name}' AND total_txns > 0"
+    );
+    eventually("the read is counted", async || {
+        database.query_text(&reads).await
+    })
+    .await;
+
+    assert_slot_and_state_stay(&setup, &database).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_of_a_dropped_table_and_updates_of_a_key_are_waiting() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let name = &database.name;
+    let sql = format!(
+        "CREATE SCHEMA t2; CREATE TABLE t2.outbox (LIKE outbox INCLUDING ALL);
+         CREATE PUBLICATION {name} FOR TABLE outbox, t2.outbox"
+    );
+    database.execute(&sql).await;
+    let mut setup = wal_setup(&database);
+    setup.set("table.include.list", r".*\.outbox");
+    deliver_one(&setup, &database).await;
+    let steps = setup.run_command("status", &["--for-upgrade"]).stdout;
+    let (_, block) = steps.split_once("\nDO ").expect(&steps);
+    let (block, _) = block.split_once("\n\n2. ").expect(&steps);
+
+    database
+        .execute("UPDATE outbox SET id = gen_random_uuid()")
+        .await;
+    let refusal = database.client.batch_execute(&format!("DO {block}")).await;
+    assert!(
+        format!("{refusal:?}").contains("further writes"),
+        "{refusal:?}"
+    );
+    assert_refused(&apply(&setup, &[]), "1 event is waiting");
+
+    let sql = "INSERT INTO t2.outbox (id, aggregate_type, aggregate_id, type, payload)
+               SELECT gen_random_uuid(), 'claim', 'CLM-2', 'Sent', '{}' FROM generate_series(1, 5)";
+    database.execute(sql).await;
+    database.execute("DROP SCHEMA t2 CASCADE").await;
+    let status = setup.run_command("status", &["--for-upgrade"]);
+    status.assert_exit(1, &["6 events"]);
+    assert_refused(&apply(&setup, &[]), "6 events are waiting");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn binlog_events_of_a_dropped_table_are_waiting() {
+    let mut outbox = Outbox::new().await;
+    let pattern = format!(r"{}\.outbox.*", outbox.name);
+    outbox.setup.set("table.include.list", &pattern);
+    outbox.setup.set("database.user", "root");
+    outbox.setup.set("database.password", "root");
+    outbox.execute("CREATE TABLE outbox2 LIKE outbox").await;
+    deliver_from_binlog(&outbox).await;
+
+    outbox
+        .execute("INSERT INTO outbox2 SELECT * FROM outbox")
+        .await;
+    outbox.execute("DROP TABLE outbox2").await;
+    assert_refused(
+        &apply_once_free(&outbox.setup, &[]).await,
+        "1 event is waiting",
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn slot_of_a_role_without_a_store_is_kept() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let name = &database.name;

@@ -57,6 +57,7 @@ async fn absent_env_file_of_the_worker_stops_adopt_but_not_run() {
     let text = "services:\n  connect: {image: debezium/connect, env_file: connect.env}\n";
     std::fs::write(&compose, text).expect("write the Compose file");
     setup.set("outboxd.sink.type", "stdout");
+    setup.omits_converters = true;
     let arguments = [
         "--worker",
         compose.to_str().expect("path should be valid UTF-8"),

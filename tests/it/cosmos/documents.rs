@@ -57,6 +57,7 @@ async fn hierarchical_partition_key_with_nested_path_is_supported() {
     let bus = MockServiceBus::start(&["--queue", "orders"]);
     let mut setup = cosmos.connector_setup();
     bus.configure_sink(&mut setup);
+    setup.set("outboxd.poll.keep.days", "7");
     let documents = ["a", "b"].map(|tenant| {
         let mut event = event_document("ORD-1", "OrderPlaced", "{}");
         // An id only needs to be unique within its partition key.

@@ -105,6 +105,7 @@ async fn check_reports_permanent_errors_with_fix() {
         .await;
     let mut setup = cosmos.connector_setup();
     setup.set("outboxd.sink.type", "stdout");
+    setup.set("outboxd.poll.keep.days", "forever");
     for (verb, kind, status, substatus, expected) in [
         ("GET", "colls", 401, 0, "check azure.cosmos.account.key"),
         (

@@ -182,7 +182,8 @@ async fn own_ids_aggregate_and_decoded_payload_reach_service_bus() {
     let bus = MockServiceBus::start(&["--queue", "shop.events"]);
     let text = std::fs::read_to_string(&file).unwrap();
     let text = text.replace("bootstrap.servers=", "#");
-    let sink = "outboxd.sink.type=servicebus\noutboxd.servicebus.connection.string";
+    let sink = "outboxd.sink.type=servicebus\noutboxd.servicebus.message.id=event\n\
+                outboxd.servicebus.connection.string";
     std::fs::write(&file, format!("{text}\n{sink}={}\n", bus.connection_string)).unwrap();
     let mut outboxd = setup_with_file(&cosmos, file).spawn();
     wait_for_document(&cosmos, "outbox-2", |it| it["published"] == true).await;

@@ -110,6 +110,7 @@ async fn own_time_to_live_is_kept_and_reported() {
     let cosmos = MockCosmos::start(1, &[]);
     let mut setup = cosmos.connector_setup();
     setup.set("outboxd.sink.type", "stdout");
+    setup.set("outboxd.poll.keep.days", "7");
     let mut outboxd = setup.spawn();
     outboxd.wait_until_publishing().await;
     let event = |ttl: Option<i64>| {

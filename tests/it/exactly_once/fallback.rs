@@ -1,7 +1,7 @@
 //! What `check` and `run` do if the brokers refuse exactly-once delivery.
 
 use super::fixture::{Outbox, Source, wait_for_transactions};
-use crate::support::exactly_once::{self, FALLBACK_MESSAGE, READY_MESSAGE, find_fallback};
+use crate::support::exactly_once::{self, find_fallback};
 use crate::support::outboxd::{CommandOutput, Outboxd, Setup};
 use crate::support::proxy::{Fault, Framing, Proxy};
 use crate::support::request_proxy::RequestProxy;
@@ -9,9 +9,8 @@ use crate::support::runbook::RunbookRunner;
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{eventually, topic};
 
-const FALLBACK: &str = "outboxd.exactly.once.fallback";
 const PROVIDED: &str = "Events will be delivered exactly once";
-const NOT_PROVIDED: &str = "warning: Events will be delivered at least once";
+const NOT_PROVIDED: &str = "error: Events cannot be delivered exactly once";
 
 /// Allows operations on resources, which denies all others that no other ACL allows.
 fn allow(kafka: &DedicatedKafka, principal: &str, operations: &str, resources: &str) {
@@ -48,24 +47,6 @@ async fn start(outbox: &Outbox, setup: &Setup) -> Outboxd {
     eventually("the instance is active", is_active).await;
     deliver_event(outbox).await;
     outboxd
-}
-
-/// Asserts that `run` delivers with a warning that gives the reason, unless it must refuse.
-async fn assert_falls_back(outbox: &Outbox, setup: &mut Setup, reason: &str) {
-    let mut outboxd = start(outbox, setup).await;
-    let warnings = outboxd.warnings_and_errors();
-    let is_fallback = |line: &String| line.contains(FALLBACK_MESSAGE) && line.contains(reason);
-    assert!(warnings.iter().any(is_fallback), "{}", outboxd.log());
-    assert!(!outboxd.log().contains(READY_MESSAGE));
-    assert_eq!(outboxd.metric("outboxd_exactly_once").await, Some(0.0));
-    let address = outboxd.wait_for_http_address().await;
-    let status = setup.run_command("status", &["--http", &address]);
-    status.assert_exit(0, &["warn: exactly_once_fallback"]);
-    assert_eq!(outboxd.stop().await, 0);
-
-    setup.set(FALLBACK, "none");
-    assert_refuses(setup, &[reason, "is none"]);
-    setup.connector.remove(FALLBACK);
 }
 
 fn assert_refuses(setup: &Setup, fragments: &[&str]) {
@@ -116,13 +97,10 @@ async fn each_missing_permission_is_reported_and_the_printed_grants_suffice() {
     ] {
         select(&mut setup, "open", topic);
         let check = wait_for_finding(&setup, finding).await;
-        check.assert_exit(0, &[NOT_PROVIDED, &format!("--topic {topic}")]);
-        assert_falls_back(&outbox, &mut setup, reason).await;
+        check.assert_exit(3, &[NOT_PROVIDED, &format!("--topic {topic}")]);
+        assert_refuses(&setup, &[reason, "runbook exactly-once"]);
     }
     assert_eq!(topic::count(outbox.kafka(), "no-write"), 0);
-    // Without an instance to ask, the command tests the brokers itself.
-    let status = setup.run_command("status", &[]);
-    status.assert_exit(0, &["warn: exactly_once_fallback"]);
 
     let large = [
         ("cleanup.policy", "compact"),
@@ -146,16 +124,14 @@ async fn each_missing_permission_is_reported_and_the_printed_grants_suffice() {
     select(&mut setup, "locked", "locked.offsets");
     let check = setup.run_command("check", &[]);
     check.assert_exit(
-        0,
+        3,
         &[
             "Cannot tell whether events",
             "locked-test-0-check",
             NOT_PROVIDED,
         ],
     );
-    assert_falls_back(&outbox, &mut setup, "transactional ID locked-test-0;").await;
-    let adopt = setup.run_command("adopt", &[]);
-    adopt.assert_exit(0, &["that guarantee ends"]);
+    assert_refuses(&setup, &["transactional ID locked-test-0;"]);
 
     let commands = check.stdout.lines().filter(|line| line.contains(" locked"));
     for (_, arguments) in commands.filter_map(|line| line.split_once("--bootstrap-server ")) {
@@ -170,39 +146,41 @@ async fn each_missing_permission_is_reported_and_the_printed_grants_suffice() {
     outbox.assert_delivered_once("claim").await;
     assert_eq!(outboxd.stop().await, 0);
 
-    // With a stored position, a missing permission is no reason to fall back.
-    select(&mut setup, "locked-too", "locked.offsets");
-    assert_refuses(&setup, &["does not fall back", "runbook exactly-once"]);
-    // The database remembers that there is one, even if it cannot be read.
+    // The refusal also precedes the snapshot that follows the loss of the slot.
     select(&mut setup, "locked", "no-read");
-    assert_refuses(&setup, &["does not fall back"]);
-    let check = setup.run_command("check", &[]);
-    assert!(
-        check.stdout.contains("error: This connector has delivered"),
-        "{check}"
-    );
-    // That also holds for the snapshot that follows the loss of the slot.
     outbox.database.wait_until_slot_is_free().await;
     let drop_slot = "SELECT pg_drop_replication_slot(current_database())";
     outbox.database.execute(drop_slot).await;
     setup.set("snapshot.mode", "when_needed");
-    assert_refuses(&setup, &["does not fall back"]);
+    assert_refuses(&setup, &["authorised to read"]);
     assert_eq!(outbox.database.slot_column("slot_name").await, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cluster_that_cannot_store_transactions_causes_a_fallback() {
+async fn cluster_that_cannot_store_transactions_is_refused() {
     const SETTING: &str = "transaction.state.log.replication.factor";
     let kafka = DedicatedKafka::start_with(&["--prop", &format!("{SETTING}=3")]);
     let outbox = Outbox::create(Source::Polling, Services::shared().with_kafka(&kafka)).await;
-    let mut setup = outbox.setup();
+    let setup = outbox.setup();
     let check = setup.run_command("check", &[]);
-    check.assert_exit(0, &[NOT_PROVIDED, SETTING]);
-    assert_falls_back(&outbox, &mut setup, SETTING).await;
+    check.assert_exit(3, &[NOT_PROVIDED, SETTING]);
+    assert_refuses(&setup, &[SETTING]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dropped_coordinator_lookups_cause_a_fallback_only_on_event_hubs() {
+async fn timeout_that_the_brokers_do_not_allow_is_refused() {
+    const LIMIT: &str = "transaction.max.timeout.ms";
+    let outbox = Outbox::create(Source::Wal, Services::shared()).await;
+    let mut setup = outbox.setup();
+    setup.set("producer.override.transaction.timeout.ms", "2000000000");
+
+    let check = setup.run_command("check", &[]);
+    check.assert_exit(3, &[NOT_PROVIDED, LIMIT]);
+    assert_refuses(&setup, &[LIMIT]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dropped_coordinator_lookups_are_a_refusal_only_on_event_hubs() {
     const CONNECTION: &str = "Endpoint=sb://127.0.0.1;SharedAccessKeyName=send;SharedAccessKey=k;\
                               UseDevelopmentEmulator=true";
     let kafka = DedicatedKafka::borrow();
@@ -220,12 +198,12 @@ async fn dropped_coordinator_lookups_cause_a_fallback_only_on_event_hubs() {
     hub_setup.set("debezium.sink.eventhubs.connectionstring", CONNECTION);
     hub_setup.set("debezium.sink.eventhubs.hubname", &hub.topic("claim"));
     hub_setup.set("producer.override.security.protocol", "PLAINTEXT");
-    let (fallen, waiting) = (hub_setup.spawn(), other_setup.spawn());
-    let check = hub_setup.run_command("check", &[]);
-    check.assert_exit(0, &[NOT_PROVIDED, "Premium or Dedicated tier"]);
-    deliver_event(&hub).await;
-    assert_eq!(topic::count(hub.kafka(), &hub.topic("claim")), 1);
-    assert_eq!(fallen.metric("outboxd_exactly_once").await, Some(0.0));
+    let waiting = other_setup.spawn();
+    let tier = "Premium or Dedicated tier";
+    let outputs = hub_setup.run_concurrently(&[(&["check"], &[]), (&["run"], &[])]);
+    outputs[0].assert_exit(3, &[NOT_PROVIDED, tier]);
+    outputs[1].assert_exit(3, &[]);
+    assert!(outputs[1].stderr.contains(tier), "{}", outputs[1]);
 
     proxy.drop_coordinator_lookups(false);
     deliver_event(&other).await;
@@ -233,7 +211,7 @@ async fn dropped_coordinator_lookups_cause_a_fallback_only_on_event_hubs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unreachable_broker_causes_no_fallback() {
+async fn unreachable_broker_is_waited_for() {
     let outbox = Outbox::create(Source::Wal, Services::shared()).await;
     let proxy = Proxy::with_target(outbox.kafka(), Framing::Kafka).await;
     let mut setup = outbox.setup();

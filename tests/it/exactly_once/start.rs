@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::fixture::{Outbox, Source};
 use crate::support::database::execute;
-use crate::support::eventually;
 use crate::support::exactly_once::{find_fallback, position_topic};
 use crate::support::request_proxy::RequestProxy;
 use crate::support::services::{DedicatedKafka, Services};
@@ -27,7 +26,7 @@ async fn cluster_that_lists_its_topics_slowly_is_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn locked_publication_delays_only_the_note_of_the_guarantee() {
+async fn locked_publication_does_not_delay_delivery() {
     let outbox = Outbox::create(Source::Wal, Services::shared()).await;
     let (database, setup) = (&outbox.database, outbox.setup());
     database
@@ -40,10 +39,4 @@ async fn locked_publication_delays_only_the_note_of_the_guarantee() {
     outbox.insert("claim", 5).await;
     outbox.assert_delivered_once("claim").await;
     execute(&migration, "ROLLBACK").await;
-    eventually("the comment notes the guarantee", async || {
-        let sql = "SELECT obj_description(oid, 'pg_publication') FROM pg_publication";
-        let comment = database.query_text(sql).await?;
-        comment.contains(r#""exactly_once":true"#).then_some(())
-    })
-    .await;
 }

@@ -245,7 +245,6 @@ impl Deployment {
         // The name is part of the transactional ID, which tests must not share.
         self.relay.setup.set("name", self.source.name());
         self.set("exactly.once.support", "required");
-        self.set("outboxd.exactly.once.fallback", "none");
         self.oracle.transactional_broker = Some(self.kafka.clone());
     }
 
@@ -389,7 +388,15 @@ impl Deployment {
 
     /// Closes the gaps that [`Self::repair_gaps`] could not, and thereby gives up their events.
     pub fn close_remaining_gaps(&mut self) {
-        for gap in std::mem::take(&mut self.unproven_gaps) {
+        let gaps = std::mem::take(&mut self.unproven_gaps);
+        self.close_gaps(&gaps);
+
+        let missing = self.oracle.read_missing();
+        self.give_up(&missing);
+    }
+
+    pub fn close_gaps(&self, gaps: &[Gap]) {
+        for gap in gaps {
             let arguments = [
                 "--gap",
                 &gap.id.to_string(),
@@ -402,9 +409,6 @@ impl Deployment {
                 .run_subcommand(&["gaps", "close"], &arguments);
             output.assert_exit(0, &[]);
         }
-
-        let missing = self.oracle.read_missing();
-        self.give_up(&missing);
     }
 
     pub fn give_up(&mut self, ids: &[usize]) {

@@ -127,3 +127,36 @@ pub async fn snapshot_is_interrupted(source: Box<dyn Source>) {
     deployment.write(OUTBOX, 1, Rows::Kept).await;
     deployment.assert_delivered().await;
 }
+
+pub async fn rows_of_an_interrupted_snapshot_are_deleted(source: Box<dyn Source>) {
+    let kafka = DedicatedKafka::shared_without_topic_creation();
+    let mut deployment = Deployment::with_broker(source, &kafka.address()).await;
+    deployment.allow_duplicates();
+    deployment.set("producer.override.topic.metadata.propagation.max.ms", "300");
+    deployment.set("outboxd.shutdown.timeout.ms", "500");
+
+    deployment.create_outbox(OUTBOX).await;
+    deployment.write_with_type(OUTBOX, "invoice").await;
+    deployment.try_to_start(&["destination_unavailable"]).await;
+    deployment.stop().await;
+
+    // An updated row is not gone.
+    deployment.update_rows(&[1], "payload = payload").await;
+    deployment.try_to_start(&["destination_unavailable"]).await;
+    deployment.stop().await;
+    let gaps = deployment
+        .relay
+        .setup
+        .run_subcommand(&["gaps", "list"], &[]);
+    assert!(gaps.stdout.contains("No gap is open"), "{gaps}");
+
+    // New rows do not make up for it.
+    deployment.delete_rows(&[1]).await;
+    deployment.write(OUTBOX, 2, Rows::Kept).await;
+    deployment.start().await;
+    let gaps = deployment.assert_gap_is_open().await;
+    assert!(
+        gaps[0].description.contains("interrupted snapshot"),
+        "{gaps:?}"
+    );
+}

@@ -253,6 +253,10 @@ async fn bad_rows_are_released_without_a_skip(source: Box<dyn Source>) {
     deployment.set("outboxd.poison.topic", &dead_letters);
     deployment.give_up(&[dead]);
     deployment.start().await;
+
+    // The deleted row was never sent, which only a person can accept.
+    let gaps = deployment.assert_gap_is_open().await;
+    deployment.close_gaps(&gaps);
     deployment.write(OUTBOX, 1, Rows::Kept).await;
     deployment.assert_delivered().await;
     deployment.assert_none_is_overtaken();

@@ -138,6 +138,12 @@ cells! {
         sqlserver: Mapped,
         cosmos: "Documents have no defaults.",
     }
+    listed_name_is_misspelt: migrations::listed_name_is_misspelt {
+        postgres: Detected,
+        mysql: Detected,
+        sqlserver: Detected,
+        cosmos: "A connector names one container.",
+    }
     detected_key_is_renamed: migrations::detected_key_is_renamed {
         postgres: Mapped,
         mysql: Detected,

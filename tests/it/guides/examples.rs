@@ -188,18 +188,19 @@ async fn cosmos_example_without_a_flag_delivers_and_marks() {
     .await;
     assert_eq!(outboxd.stop().await, 0);
     assert!(marked.iter().all(|it| it["ttl"] == 36_000), "{marked:?}");
-    let sent = Vec::from_iter(
-        bus.accepted()
-            .into_iter()
-            .map(|it| (it.id, it.key, it.body)),
+    let accepted = bus.accepted();
+    // These ids could recur in another partition, so the messages have digests.
+    assert!(
+        accepted
+            .iter()
+            .all(|message| uuid::Uuid::try_parse(&message.id).is_ok())
     );
-    let message = |it: &serde_json::Value| {
-        (
-            it["id"].as_str().unwrap().to_owned(),
-            KEY.to_owned(),
-            it["data"].clone(),
-        )
-    };
+    let sent = Vec::from_iter(
+        accepted
+            .into_iter()
+            .map(|message| (message.key, message.body)),
+    );
+    let message = |document: &serde_json::Value| (KEY.to_owned(), document["data"].clone());
     assert_eq!(sent, [&documents[1], &documents[0]].map(message));
 }
 

@@ -1,8 +1,9 @@
-//! `check` holds back a first start that would change what an old Debezium sent for a delete.
+//! A first start guesses neither Debezium's converters, nor what it has sent for a delete.
 
 use serde_json::{Value, json};
 
 use crate::support::database::TestDatabase;
+use crate::support::mysql::Outbox;
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 use crate::support::topic;
@@ -61,7 +62,7 @@ fn assert_asks_once(setup: &Setup, code: i32) {
 #[tokio::test(flavor = "multi_thread")]
 async fn printed_line_keeps_debeziums_deletes() {
     let (database, mut setup) = prepare().await;
-    assert_asks_once(&setup, 1);
+    assert_asks_once(&setup, 3);
     setup.run_command("adopt", &[]).assert_exit(1, &[VERSION]);
 
     setup.set(VERSION, "3.1");
@@ -74,18 +75,32 @@ async fn printed_line_keeps_debeziums_deletes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn check_only_warns_once_the_slot_has_been_read() {
-    let (database, setup) = prepare().await;
+async fn guess_is_refused_until_the_slot_has_been_read() {
+    let (database, mut setup) = prepare().await;
     setup.run_command("setup", &["--apply"]).assert_exit(0, &[]);
-    assert_asks_once(&setup, 1);
+    assert_asks_once(&setup, 3);
 
+    // Nothing in this file shows the version. The first refusal must leave no trace of a start.
+    let mode = setup
+        .connector
+        .remove("transforms.flat.delete.handling.mode");
+    setup.assert_refuses_guess("drops deletes by default");
+    setup.assert_refuses_guess("drops deletes by default");
+
+    setup.set(
+        "transforms.flat.delete.handling.mode",
+        mode.unwrap().as_str().unwrap(),
+    );
+    setup.set(VERSION, "3.6");
     let mut outboxd = setup.start().await;
+    setup.connector.remove(VERSION);
     assert_eq!(read_values(&database), [json!({"id": 1}), Value::Null]);
     assert_asks_once(&setup, 0);
 
     assert_eq!(outboxd.stop().await, 0);
     database.wait_until_slot_is_free().await;
     assert_asks_once(&setup, 0);
+    assert_eq!(setup.start().await.stop().await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -105,4 +120,33 @@ async fn without_a_store_only_a_running_instance_shows_that_the_slot_was_read() 
     assert_eq!(outboxd.stop().await, 0);
     database.wait_until_slot_is_free().await;
     assert_asks_once(&setup, 1);
+    assert_eq!(setup.start().await.stop().await, 0);
+}
+
+/// Asserts that missing converters prevent the first start, but no later one.
+async fn assert_first_start_needs_converters(mut setup: Setup) {
+    // The first refusal must leave no trace of a start.
+    setup.assert_needs_converters();
+    setup.assert_needs_converters();
+    assert_eq!(setup.start().await.stop().await, 0);
+
+    setup
+        .connector
+        .retain(|key, _| !key.ends_with(".converter"));
+    setup.omits_converters = true;
+    let check = setup.run_command("check", &[]);
+    check.assert_exit(0, &["no converter is specified"]);
+    assert_eq!(setup.start().await.stop().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_start_on_the_wal_needs_converters() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    assert_first_start_needs_converters(Setup::new(&database)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_start_on_the_binlog_needs_converters() {
+    let outbox = Outbox::new().await;
+    assert_first_start_needs_converters(outbox.setup).await;
 }

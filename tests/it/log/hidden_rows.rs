@@ -89,32 +89,6 @@ async fn included_child_table_is_a_separate_outbox() {
     assert_eq!(keys(&database), ["CLM-1", "CLM-2", "CLM-3", "CLM-4"]);
 }
 
-/// The child may be an archive table, so creating it must not stop the relay.
-#[tokio::test(flavor = "multi_thread")]
-async fn excluded_child_table_is_reported_without_stopping_delivery() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = Setup::new(&database);
-    let mut outboxd = setup.start().await;
-    database
-        .execute(
-            "CREATE TABLE outbox_old () INHERITS (outbox);
-             INSERT INTO outbox_old VALUES (gen_random_uuid(), 'claim', 'OLD', 't', '{}')",
-        )
-        .await;
-    let warning = "Table public.outbox_old inherits from table public.outbox";
-    outboxd.wait_for_log(warning).await;
-    database.insert_event("CLM-1", "{}").await;
-    database.wait_until_confirmed().await;
-    outboxd.wait_for_ready_status(200).await;
-    assert_eq!(outboxd.stop().await, 0);
-    setup.run_command("check", &[]).assert_exit(0, &[warning]);
-    let mut outboxd = setup.start().await;
-    database.insert_event("CLM-2", "{}").await;
-    database.wait_until_confirmed().await;
-    assert_eq!(outboxd.stop().await, 0);
-    assert_eq!(keys(&database), ["CLM-1", "CLM-2"]);
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_and_unlogged_tables_are_reported() {
     let database = TestDatabase::with_outbox(Services::shared()).await;

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use super::prerequisites::exceed_wal_keep_size;
 use super::recovery_slot::assert_only_failover_slot;
 use crate::support::database::{OUTBOX_DDL, TestDatabase, execute};
-use crate::support::missing_events::wait_for_open_gap;
+use crate::support::missing_events::{open_gaps, wait_for_open_gap};
 use crate::support::outboxd::Setup;
 use crate::support::proxy::Fault;
 use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services, postgres_version};
@@ -313,8 +313,13 @@ async fn lost_holding_slot_or_publication_opens_a_gap() {
 
         let outboxd = setup.start().await;
         assert_eq!(keys_until(&database, "kept").await, ["kept"]);
-        outboxd.wait_for_problem("gap_open", &holding_slot).await;
-        wait_for_open_gap(&outboxd, "unknown").await;
+        // The snapshot's deleted row has a gap of its own.
+        eventually("the slot's gap pages", async || {
+            let mut gaps = open_gaps(&outboxd).await.into_iter();
+            gaps.find(|gap| gap.description.contains(&holding_slot) && gap.state == "unknown")
+        })
+        .await;
+        outboxd.wait_for_problem("gap_open", "").await;
         assert_eq!(slots(&database).await.as_ref(), Some(name));
     }
 }

@@ -3,6 +3,7 @@
 mod budget;
 mod expansion;
 mod stored_rows;
+mod topics;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! An outbox without a table, whose events are written with `pg_logical_emit_message`.
+//! Events that are written with `pg_logical_emit_message`, for the router or beside change events.
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Setup, State};
@@ -258,4 +258,81 @@ async fn transform_chain_that_skips_messages_is_rejected() {
         assert_eq!(code, 2, "{output}");
         assert!(output.contains(expected), "{expected}: {output}");
     }
+}
+
+/// Returns a configuration that sends the outbox's change events.
+fn change_event_setup(database: &TestDatabase) -> Setup {
+    let mut setup = Setup::minimal(database);
+    setup.set("table.include.list", "public.outbox");
+    setup.set("snapshot.mode", "no_data");
+    setup.set("topic.prefix", &database.name);
+    for key in ["key.converter", "value.converter"] {
+        setup.set(key, "org.apache.kafka.connect.json.JsonConverter");
+    }
+    setup
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unusable_message_topic_fails_check_only_if_prefixes_are_listed() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let table_topic = format!("{}.public.outbox", database.name);
+    topic::create(&database.services.kafka, &table_topic, 1).await;
+
+    let mut setup = change_event_setup(&database);
+    setup.set("topic.creation.default.partitions", "1");
+    setup.set("topic.creation.default.replication.factor", "9");
+    let problem = format!("{}.message is missing and cannot be created", database.name);
+    setup
+        .run_command("check", &[])
+        .assert_exit(0, &[&problem, "message.prefix.exclude.list"]);
+
+    setup.set("message.prefix.exclude.list", ".*");
+    let output = setup.run_command("check", &[]);
+    output.assert_exit(0, &[]);
+    assert!(!output.stdout.contains(&problem), "{output}");
+
+    setup.connector.remove("message.prefix.exclude.list");
+    setup.set("message.prefix.include.list", "audit");
+    setup.run_command("check", &[]).assert_exit(1, &[&problem]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn message_that_a_transform_rejects_waits_until_its_prefix_is_excluded() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut setup = change_event_setup(&database);
+    for (key, value) in [
+        ("transforms", "flat,key"),
+        (
+            "transforms.flat.type",
+            "io.debezium.transforms.ExtractNewRecordState",
+        ),
+        (
+            "transforms.key.type",
+            "org.apache.kafka.connect.transforms.ValueToKey",
+        ),
+        ("transforms.key.fields", "aggregate_id"),
+        ("outboxd.debezium.version", "3.8"),
+    ] {
+        setup.set(key, value);
+    }
+    setup
+        .run_command("check", &[])
+        .assert_exit(0, &["messages cannot be sent", "aggregate_id"]);
+
+    let mut outboxd = setup.start().await;
+    database.execute(&emit_sql(true, "other", "claim", 1)).await;
+    database.insert_unchecked_event("CLM-1", "{}").await;
+    outboxd
+        .wait_for_problem("event_rejected", "message.prefix.exclude.list")
+        .await;
+    outboxd.stop().await;
+
+    setup.set("message.prefix.exclude.list", "other");
+    let mut outboxd = setup.start().await;
+    database.wait_for_confirmed_lsn().await;
+
+    let table_topic = format!("{}.public.outbox", database.name);
+    assert_eq!(topic::count(&database.services.kafka, &table_topic), 1);
+    assert_eq!(outboxd.unsent_events("other_message").await, 1.0);
+    assert_eq!(outboxd.stop().await, 0);
 }

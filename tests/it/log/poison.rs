@@ -138,13 +138,23 @@ async fn oversized_record_is_dead_lettered_and_delivery_continues() {
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// The broker applies the topic's size limit to whole batches.
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_batch_is_resent_in_smaller_batches() {
+    assert_batches_are_fitted_to("max.message.bytes").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn batch_above_the_segment_size_is_resent_in_smaller_batches() {
+    // Kafka 4 accepts a segment.bytes below 1 MiB only under this name.
+    assert_batches_are_fitted_to("internal.segment.bytes").await;
+}
+
+/// The broker applies a topic's size limits to whole batches.
+async fn assert_batches_are_fitted_to(setting: &str) {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let kafka = &database.services.kafka;
     let topic = format!("{}.claim.events", database.name);
-    topic::create_with_max_message_bytes(kafka, &topic, SIZE_LIMIT).await;
+    topic::create_with_config(kafka, &topic, 1, &[(setting, SIZE_LIMIT)]).await;
     let mut setup = Setup::new(&database);
     // Allow enough time for batches to grow.
     setup.set("producer.override.linger.ms", "50");
@@ -160,9 +170,8 @@ async fn oversized_batch_is_resent_in_smaller_batches() {
 
     let log = outboxd.log();
     assert!(!log.contains("in-flight records was rejected"), "{log}");
-    outboxd
-        .wait_for_error("starting", "max.message.bytes")
-        .await;
+    let limit = setting.trim_start_matches("internal.");
+    outboxd.wait_for_error("starting", limit).await;
     // Nine halvings take the default batch size below the limit.
     assert!(outboxd.reconnects().await <= 9, "{log}");
     let first = deduplicate(numbers(&topic::read_all(kafka, &topic)));

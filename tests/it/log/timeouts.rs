@@ -1,6 +1,8 @@
 //! A silent connection is abandoned only if the server is unreachable, not just busy (rule R11).
 
-use crate::support::database::{TestDatabase, execute};
+mod silent_proxy;
+
+use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::proxy::{Direction, Fault, Proxy};
 use crate::support::reconnect_loop::{EVENT_BYTES, assert_only_progress_recovers};
@@ -21,38 +23,6 @@ async fn slot_is_released_after_silent_disconnect_without_sender_timeout() {
     database.wait_until_confirmed().await;
     let topic = format!("{}.claim.events", database.name);
     assert_eq!(topic::count(&database.services.kafka, &topic), 2);
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-}
-
-/// A start can wait for locks and transactions for any time, so its statements have no timeout.
-#[tokio::test(flavor = "multi_thread")]
-async fn restart_ends_a_start_that_a_silent_proxy_blocks() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let proxy = Proxy::with_postgres_target(database.services.pg_port).await;
-    let mut setup = Setup::new(&database);
-    setup.use_database_proxy(&proxy);
-    assert_eq!(setup.start().await.stop().await, 0);
-    database.wait_until_slot_is_free().await;
-    database.insert_event("CLM-1", "{}").await;
-
-    // The lock keeps a statement of the start open until its connection is silent.
-    let lock_holder = database.open_session().await;
-    execute(&lock_holder, "BEGIN; LOCK TABLE pg_policy").await;
-    let mut outboxd = setup.spawn();
-    let waiting = "SELECT (count(*) > 0)::text FROM pg_stat_activity
-                   WHERE datname = current_database() AND application_name = 'outboxd'
-                     AND wait_event_type = 'Lock'";
-    eventually("the start waits for the lock", async || {
-        (database.query_text(waiting).await? == "true").then_some(())
-    })
-    .await;
-    for link in proxy.links() {
-        link.set_fault(Fault::HalfOpen);
-    }
-    execute(&lock_holder, "ROLLBACK").await;
-
-    outboxd.restart_connector().await;
-    database.wait_until_confirmed().await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 

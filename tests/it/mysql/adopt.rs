@@ -66,7 +66,7 @@ async fn create_outbox() -> Outbox {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn takeover_needs_an_offset_and_a_stopped_debezium() {
-    let outbox = create_outbox().await;
+    let mut outbox = create_outbox().await;
     let adopt = || outbox.setup.run_command("adopt", &[]);
     adopt().assert_exit(1, &["Debezium's offset is unknown"]);
 
@@ -95,11 +95,13 @@ async fn takeover_needs_an_offset_and_a_stopped_debezium() {
     .await;
 
     adopt().assert_exit(0, &["Taking over is safe", "at most 2 events"]);
+    outbox.setup.assert_needs_converters();
     assert_eq!(outbox.stored_offset(), Some(offset));
     let mut outboxd = outbox.start().await;
     assert_eq!(outbox.wait_for_id(4).await, [2, 3, 4]);
     outbox.wait_until_stored().await;
-    adopt().assert_exit(0, &["outboxd has already taken over"]);
+    let adopt = outbox.setup.run_command("adopt", &[]);
+    adopt.assert_exit(0, &["outboxd has already taken over"]);
     assert_eq!(outboxd.stop().await, 0);
 }
 

@@ -1,10 +1,11 @@
 //! TLS modes, authentication plugins and rotated passwords, for statements and for the binlog.
 
 use std::path::Path;
+use std::process::Command;
 
 use crate::support::java_stores::{STORE_PASSWORD, combined_store};
 use crate::support::mysql::{Outbox, Server};
-use crate::support::services::scratch_dir;
+use crate::support::services::{Services, scratch_dir};
 
 const MODE: &str = "database.ssl.mode";
 const TRUST_STORE: &str = "database.ssl.truststore";
@@ -44,6 +45,18 @@ fn assert_refused(outbox: &Outbox, reason: &str) {
     assert!(!text.contains("sécret"), "{text}");
 }
 
+/// Returns the file that `outboxd init` writes for this URL.
+fn draft_file(url: &str) -> String {
+    let file = scratch_dir("init").join("connector.properties");
+    let brokers = Services::without_postgres().kafka;
+    let output = Command::new(env!("CARGO_BIN_EXE_outboxd"))
+        .args(["init", "--database", url, "--brokers", &brokers])
+        .arg(&file)
+        .env("MYSQL_PWD", "sécret")
+        .output();
+    std::fs::read_to_string(file).unwrap_or_else(|_| panic!("{output:?}"))
+}
+
 fn set_path(outbox: &mut Outbox, option: &str, path: &Path) {
     outbox.setup.set(option, path.to_str().unwrap());
 }
@@ -72,7 +85,21 @@ async fn each_tls_mode_and_plugin_logs_in_or_says_why_not() {
     use_account(&mut outbox, "sha256", obsolete).await;
     assert_refused(&outbox, "sha256_password");
 
-    use_account(&mut outbox, "tls", "IDENTIFIED BY 'sécret' REQUIRE SSL").await;
+    let user = use_account(&mut outbox, "tls", "IDENTIFIED BY 'sécret' REQUIRE SSL").await;
+    let authority = format!("?ssl-ca={}", certificates.join("ca.pem").display());
+    for (host, query, mode) in [
+        ("127.0.0.1", "", "required"),
+        ("127.0.0.2", authority.as_str(), "verify_ca"),
+        ("127.0.0.1", authority.as_str(), "verify_identity"),
+    ] {
+        let url = format!(
+            "mysql://{user}@{host}:{}/{}{query}",
+            server.port(),
+            outbox.name
+        );
+        let file = draft_file(&url);
+        assert!(file.contains(&format!("{MODE}={mode}\n")), "{file}");
+    }
     assert_refused(&outbox, "1045");
     for mode in ["preferred", "required"] {
         outbox.setup.set(MODE, mode);

@@ -153,7 +153,8 @@ async fn each_conventional_mark_and_key_is_polled_and_expires() {
     });
     let ddl = Vec::from_iter(ddl).join("; ");
     for server in both_servers() {
-        let table = Polled::create(&server, &ddl).await;
+        let mut table = Polled::create(&server, &ddl).await;
+        table.set("keep.days", "7");
         let mut outboxd = table.setup.spawn();
         for (index, (.., mark)) in tables.iter().enumerate() {
             let (name, _) = mark.split_once(' ').unwrap();

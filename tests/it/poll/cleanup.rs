@@ -1,9 +1,11 @@
-//! Retention deletes only expired delivered rows, and logs a warning first.
+//! Retention deletes only expired delivered rows, and only if the file asks for it.
 
 use crate::support::database::execute;
 use crate::support::eventually;
 use crate::support::polled::PolledOutbox;
 use crate::support::services::Services;
+
+const KEEP_DAYS: &str = "outboxd.poll.keep.days";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cleanup_deletes_expired_rows_and_keeps_recent_and_dead_rows() {
@@ -19,7 +21,9 @@ async fn cleanup_deletes_expired_rows_and_keeps_recent_and_dead_rows() {
         );
         polled.database.execute(&sql).await;
     }
-    let mut outboxd = polled.instance_setup("single").spawn();
+    let mut setup = polled.instance_setup("single");
+    setup.set(KEEP_DAYS, "7");
+    let mut outboxd = setup.spawn();
     eventually("the expired rows are deleted", async || {
         let old = "processed_on_utc < now() - interval '7 days'";
         (polled.count(old).await == 0).then_some(())
@@ -40,18 +44,21 @@ async fn create_table_with_expired_rows(rows: usize) -> PolledOutbox {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn default_retention_warns_with_row_count_before_deleting() {
+async fn history_is_kept_by_default_and_counted_before_it_is_deleted() {
     let polled = create_table_with_expired_rows(2500).await;
     let mut setup = polled.instance_setup("single");
-    let expected = [
-        "will delete 2500 delivered rows",
-        "outboxd.poll.keep.days is not set",
-    ];
+    let check = setup.run_command("check", &[]);
+    check.assert_exit(0, &["warning: Delivered events are never deleted"]);
+    assert!(!check.stdout.contains("will delete"), "{check}");
+
+    setup.set(KEEP_DAYS, "7");
+    let count = "will delete 2500 delivered rows";
     for (command, arguments) in [("check", &[][..]), ("setup", &[]), ("setup", &["--apply"])] {
-        setup
-            .run_command(command, arguments)
-            .assert_exit(0, &expected);
+        let output = setup.run_command(command, arguments);
+        output.assert_exit(0, &[count]);
+        assert!(!output.stdout.contains("never deleted"), "{output}");
     }
+
     // No row can be deleted while this transaction is open.
     let application = polled.database.open_session().await;
     execute(
@@ -60,28 +67,8 @@ async fn default_retention_warns_with_row_count_before_deleting() {
     )
     .await;
     let mut outboxd = setup.spawn();
-    outboxd.wait_for_log(expected[0]).await;
-    assert!(
-        outboxd
-            .warnings_and_errors()
-            .iter()
-            .any(|line| line.contains(expected[1])),
-        "{}",
-        outboxd.log()
-    );
+    outboxd.wait_for_log(count).await;
     outboxd.kill();
-
-    setup.set("outboxd.poll.keep.days", "7");
-    let output = setup.run_command("check", &[]);
-    output.assert_exit(0, &[expected[0]]);
-    assert!(!output.stdout.contains(expected[1]), "{output}");
-    setup.set("outboxd.poll.keep.days", "forever");
-    assert!(
-        !setup
-            .run_command("check", &[])
-            .stdout
-            .contains("will delete")
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -95,6 +82,7 @@ async fn row_reset_during_cleanup_is_sent_not_deleted() {
     .await;
     let mut setup = polled.instance_setup("single");
     setup.set("topic.prefix", &polled.database.name);
+    setup.set(KEEP_DAYS, "7");
     let mut outboxd = setup.spawn();
     let last_cleanup = r#"outboxd_last_cleanup_timestamp_seconds,table="public.outbox_messages""#;
     eventually("cleanup has passed the locked rows", async || {

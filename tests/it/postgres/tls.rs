@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
-use crate::support::services::{DedicatedPostgres, Services};
+use crate::support::services::{DedicatedPostgres, Services, scratch_dir};
 
 /// Returns the distinct `pg_stat_ssl.ssl` values of outboxd's sessions, separated by commas.
 async fn query_ssl_status(database: &TestDatabase) -> Option<String> {
@@ -250,6 +250,100 @@ async fn certificate_verification_matches_psql() {
         }
     }
     assert_eq!((accepted, rejected), (7, 7));
+}
+
+/// 127.0.0.2 stands for another host. The server's first certificate does not name it.
+#[tokio::test(flavor = "multi_thread")]
+async fn token_or_cleartext_password_needs_a_mode_or_a_verified_or_local_server() {
+    let postgres = DedicatedPostgres::start_with(&["listen_addresses=127.0.0.1,127.0.0.2"]);
+    let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
+    database
+        .execute("CREATE ROLE clear SUPERUSER LOGIN PASSWORD 'clear'")
+        .await;
+    let rules = ["host all clear all password"];
+    postgres.set_hba_rules(&rules).await;
+    let folder = postgres.certificates_dir();
+    let check = |arguments: &str, system_roots: &str| {
+        let mut setup = Setup::new(&database);
+        setup.connector.remove("database.sslmode");
+        setup.set("database.hostname", "127.0.0.2");
+        setup.set("outboxd.sink.type", "null");
+        for (key, value) in arguments.split(',').filter_map(|text| text.split_once('=')) {
+            setup.set(key, value);
+        }
+        let roots = folder.join(system_roots).display().to_string();
+        setup.environment.push(("SSL_CERT_FILE".to_owned(), roots));
+        setup.run_command("check", &[])
+    };
+
+    let cleartext = "database.user=clear,database.password=clear";
+    let command = "outboxd.database.login=command,outboxd.database.login.command=echo";
+    let token = format!("database.user=clear,{command} clear");
+    let token = token.as_str();
+    // SCRAM reveals neither.
+    check("", "other-ca.pem").assert_exit(0, &[]);
+    check(&format!("{command} postgres"), "other-ca.pem").assert_exit(0, &[]);
+    for login in [cleartext, token] {
+        check(login, "other-ca.pem").assert_exit(3, &["was not sent", "database.sslrootcert"]);
+        check(login, "ca.pem").assert_exit(3, &["was not sent", "does not match"]);
+        for fix in [
+            "database.hostname=127.0.0.1",
+            "database.sslmode=require",
+            &format!("database.sslrootcert={}", folder.join("ca.pem").display()),
+        ] {
+            check(&format!("{login},{fix}"), "other-ca.pem").assert_exit(0, &[]);
+        }
+    }
+
+    // A certificate that the system trusts needs no option.
+    openssl(
+        &folder,
+        "req -x509 -days 9 -subj /CN=db -addext subjectAltName=IP:127.0.0.2 -key server.key -out server.pem",
+    );
+    postgres.set_hba_rules(&rules).await;
+    for login in [cleartext, token] {
+        check(login, "server.pem").assert_exit(0, &[]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn init_writes_the_strongest_mode_that_works() {
+    let postgres = DedicatedPostgres::start_with(&["listen_addresses=127.0.0.1,127.0.0.2"]);
+    let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
+    let authority = postgres.certificates_dir().join("ca.pem");
+    let init = |host: &str, query: &str, variable: &str| {
+        let file = scratch_dir("init").join("connector.properties");
+        let port = postgres.port();
+        let name = &database.name;
+        let output = Command::new(env!("CARGO_BIN_EXE_outboxd"))
+            .args(["init", "--brokers", &database.services.kafka, "--database"])
+            .arg(format!(
+                "postgres://postgres:postgres@{host}:{port}/{name}{query}"
+            ))
+            .arg(&file)
+            .env(variable, &authority)
+            .output()
+            .expect("outboxd runs");
+        let text = std::fs::read_to_string(file).unwrap_or_else(|_| panic!("{output:?}"));
+        let mut lines = text.lines();
+        let mode = lines.find_map(|line| line.strip_prefix("database.sslmode="));
+        mode.map(str::to_owned)
+    };
+
+    for (host, query, variable, expected) in [
+        ("127.0.0.1", "", "SSL_CERT_FILE", "verify-full"),
+        ("127.0.0.1", "", "PGSSLROOTCERT", "verify-full"),
+        ("127.0.0.2", "", "PGSSLROOTCERT", "verify-ca"),
+        ("127.0.0.2", "", "SSL_CERT_FILE", "require"),
+        ("127.0.0.1", "?sslmode=disable", "SSL_CERT_FILE", "disable"),
+    ] {
+        let mode = init(host, query, variable);
+        assert_eq!(mode.as_deref(), Some(expected), "{host}{query} {variable}");
+    }
+
+    postgres.stop("fast");
+    postgres.restart(&["ssl=off"]);
+    assert_eq!(init("127.0.0.1", "", "SSL_CERT_FILE"), None);
 }
 
 /// Runs `openssl` with the given arguments in the given directory.

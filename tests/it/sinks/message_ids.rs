@@ -44,17 +44,26 @@ async fn wait_for_accepted(bus: &MockServiceBus, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn row_numbers_of_two_tables_do_not_collide() {
+    let bus = MockServiceBus::start(&["--queue", "events,dedup"]);
+    let (_database, setup) = two_tables(&bus).await;
+    let note = "gets a digest as its message id";
+    setup.run_command("check", &[]).assert_exit(0, &[note]);
+    let output = setup.run_command("check", &["--set", "outboxd.source.mode=log"]);
+    assert!(output.stdout.contains(note), "{output}");
+
+    let mut outboxd = setup.spawn();
+    wait_for_accepted(&bus, 10).await;
+    assert_eq!(outboxd.stop().await, 0);
+    assert_eq!(stored_count(&bus), 10);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn shared_ids_are_reported_and_the_advice_delivers_the_dropped_events() {
     let bus = MockServiceBus::start(&["--queue", "events,dedup"]);
     let (_database, mut setup) = two_tables(&bus).await;
-    let warning = "are the numbers in column 'id'";
-    let advice = format!(r#""{OPTION}": "digest""#);
-    let output = setup.run_command("check", &[]);
-    output.assert_exit(0, &[warning, &advice]);
-    let output = setup.run_command("check", &["--set", "outboxd.source.mode=log"]);
-    assert!(output.stdout.contains(warning), "{output}");
+    setup.set(OPTION, "event");
     let mut outboxd = setup.spawn();
-    outboxd.wait_for_log(warning).await;
     outboxd
         .wait_for_log("Two different events for events have the message id")
         .await;
@@ -65,8 +74,6 @@ async fn shared_ids_are_reported_and_the_advice_delivers_the_dropped_events() {
     assert_eq!(stored_count(&bus), 5);
 
     setup.set(OPTION, "digest");
-    let output = setup.run_command("check", &[]);
-    assert!(!output.stdout.contains(warning), "{output}");
     let output = setup.run_command("replay", &["--all", "--apply"]);
     output.assert_exit(0, &["10 events sent again"]);
     assert_eq!(stored_count(&bus), 15);

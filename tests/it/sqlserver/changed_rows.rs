@@ -43,10 +43,11 @@ async fn row_changed_in_flight_is_resent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cleanup_warns_and_keeps_row_that_became_pending() {
-    let (mock, bus, setup) = prepare_race(
+    let (mock, bus, mut setup) = prepare_race(
         |row| row.values[PROCESSED] = Value::Time(0),
         |row| row.values[PROCESSED] = Value::Null,
     );
+    setup.set("outboxd.poll.keep.days", "7");
     let warning = "will delete 1 delivered row ";
     for command in ["check", "setup"] {
         setup.run_command(command, &[]).assert_exit(0, &[warning]);

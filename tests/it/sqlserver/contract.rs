@@ -21,7 +21,9 @@ impl Fixture for SqlServerFixture {
     }
 
     fn settings(&self) -> (Box<dyn PollSource>, Polling) {
-        let AnyConfig::SqlServer(config) = load(setup(&self.0)) else {
+        let mut setup = setup(&self.0);
+        setup.set("outboxd.poll.keep.days", "7");
+        let AnyConfig::SqlServer(config) = load(setup) else {
             panic!("expected a SQL Server configuration");
         };
         (Box::new(config.source), config.polling.unwrap())

@@ -87,6 +87,7 @@ async fn first_start_continues_from_the_offset_of_debezium() {
     let adopt = fixture.setup.run_command("adopt", &[]);
     adopt.assert_exit(0, &["in the offsets topic"]);
     assert!(!adopt.stdout.contains("INSERT INTO"), "{adopt}");
+    fixture.setup.assert_needs_converters();
     fixture.deliver().await;
 
     let status = fixture.setup.run_command("status", &["--json"]);

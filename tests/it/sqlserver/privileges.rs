@@ -21,7 +21,8 @@ fn assert_fix_restores(mock: &MockSqlServer, setup: &Setup, privileges: &str, co
 #[tokio::test(flavor = "multi_thread")]
 async fn check_names_each_privilege_that_polling_lacks() {
     let mock = MockSqlServer::start(vec![Table::outbox_messages()]);
-    let setup = polling_setup(&mock);
+    let mut setup = polling_setup(&mock);
+    setup.set("outboxd.poll.keep.days", "7");
     for privileges in ["SELECT", "UPDATE, DELETE", "SELECT, UPDATE, DELETE"] {
         let privileges = format!("{privileges} ON [dbo].[OutboxMessages]");
         assert_fix_restores(&mock, &setup, &privileges, 3);

@@ -191,13 +191,16 @@ async fn assert_file_is_read_only(api: &RestApi, config: &Map<String, Value>) {
 async fn connector_from_a_file_is_read_only_with_and_without_a_worker() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let mut files = Setup::new(&database);
+    for key in ["key.converter", "value.converter"] {
+        files.set(key, "org.apache.kafka.connect.storage.StringConverter");
+    }
     let mut outboxd = files.start().await;
     let api = RestApi::at(&outboxd.wait_for_http_address().await);
     assert_file_is_read_only(&api, &files.connector).await;
     assert_eq!(api.register("other", &files.connector).await.0, 405);
     assert_eq!(outboxd.stop().await, 0);
 
-    files.connector = example_connector(&database);
+    files.connector = registrable(&files);
     let mut setup = WorkerSetup::new(&database);
     setup.arguments = vec![files.write_connector_file().display().to_string()];
     let worker = setup.start().await;
@@ -292,4 +295,38 @@ async fn nothing_starts_while_the_group_cannot_be_described() {
     worker.api.wait_for_state("test", "RUNNING").await;
     database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_password_is_not_sent_to_a_new_address() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let setup = WorkerSetup::new(&database);
+    let worker = setup.start().await;
+    let api = &worker.api;
+    let config = example_connector(&database);
+    assert_eq!(api.register("test", &config).await.0, 201);
+
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let port = listener.local_addr().unwrap().port().to_string();
+    let path = "/connectors/test/config";
+    let mut masked = api.get(path).await;
+    masked["database.port"] = port.clone().into();
+    for (method, path, body) in [
+        ("PATCH", path, &json!({"database.port": port})),
+        ("PUT", path, &masked),
+        (
+            "PUT",
+            "/connector-plugins/Postgres/config/validate",
+            &masked,
+        ),
+    ] {
+        let (_, response) = api.request(method, path, body).await;
+        let reason = "cannot be kept, because database.port changes";
+        assert!(response.to_string().contains(reason), "{response}");
+    }
+    assert!(listener.accept().is_err(), "a connection was made");
+
+    let with_password = json!({"database.hostname": "127.0.0.1", "database.password": "postgres"});
+    api.expect("PATCH", path, &with_password).await;
 }

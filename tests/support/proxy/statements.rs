@@ -8,7 +8,10 @@ use std::io;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 
-use super::super::statement_filter::{REFUSAL, StatementFilter};
+use super::super::statement_filter::{Loss, REFUSAL, StatementFilter};
+
+/// The error that ends the forwarding of a connection which is to stay open.
+pub const SILENCE: io::ErrorKind = io::ErrorKind::WouldBlock;
 
 pub async fn forward_postgres(
     client: ReadHalf<'_>,
@@ -16,8 +19,9 @@ pub async fn forward_postgres(
     filter: &StatementFilter,
 ) -> io::Result<()> {
     let mut client = BufReader::new(client);
-    let mut prepared = HashMap::new();
+    let mut prepared = HashMap::<String, String>::new();
     let mut has_started = false;
+    let mut loss = None;
 
     while !client.fill_buf().await?.is_empty() {
         // The startup message has no type.
@@ -30,7 +34,18 @@ pub async fn forward_postgres(
 
         let text = String::from_utf8_lossy(&body).into_owned();
         let fields = Vec::from_iter(text.split('\0'));
+        loss = loss.or_else(|| match (message.as_slice(), fields.as_slice()) {
+            ([b'Q'], [sql, ..]) => filter.silences(sql),
+            ([b'B'], [_, name, ..]) => filter.silences(prepared.get(*name).map(String::as_str)?),
+            _ => None,
+        });
+        if loss == Some(Loss::Request) {
+            return Err(SILENCE.into());
+        }
+
         match (message.as_slice(), fields.as_slice()) {
+            // An empty query only shows that the client is alive.
+            ([b'Q'], ["", ..]) => {}
             ([b'Q'], [sql, ..]) if filter.refuses(sql) => {
                 body = format!("SELECT {REFUSAL}()\0").into_bytes();
             }
@@ -47,6 +62,11 @@ pub async fn forward_postgres(
         message.extend(u32::try_from(body.len() + 4).unwrap().to_be_bytes());
         message.extend(body);
         server.write_all(&message).await?;
+
+        let ends_request = matches!(message[0], b'Q' | b'S');
+        if loss == Some(Loss::Response) && ends_request {
+            return Err(SILENCE.into());
+        }
     }
     server.shutdown().await
 }

@@ -11,6 +11,16 @@ use crate::config::forms::worker::{self, CONVERTERS, JSON_CONVERTER};
 use crate::config::forms::yaml::{YamlNode, YamlSchema};
 use crate::spelling::Syntax;
 
+/// The options for the brokers that the operator drops from a `KafkaConnect`'s `spec.config`.
+const DROPPED_PREFIXES: [&str; 4] = ["bootstrap.servers", "sasl.", "security.", "ssl."];
+/// The exceptions to [`DROPPED_PREFIXES`].
+const KEPT_OPTIONS: [&str; 4] = [
+    "ssl.cipher.suites",
+    "ssl.enabled.protocols",
+    "ssl.endpoint.identification.algorithm",
+    "ssl.protocol",
+];
+
 /// Reads a `KafkaConnector` resource (`AbstractConnectOperator.asJson`).
 pub(super) fn read_connector(resource: &YamlNode) -> Document {
     let mut properties = Vec::new();
@@ -80,8 +90,19 @@ pub(super) fn read_worker(resource: &YamlNode) -> Document {
     if let Some(brokers) = spec.get("bootstrapServers") {
         properties.push(brokers.to_property("bootstrap.servers", YamlSchema::Kubernetes));
     }
+    let mut warnings = Vec::new();
     for pair in spec.get("config").map(YamlNode::pairs).unwrap_or_default() {
-        properties.push(pair.to_property(YamlSchema::Kubernetes));
+        let property = pair.to_property(YamlSchema::Kubernetes);
+        if is_dropped(&property.key) {
+            let message = "this option has no effect because Strimzi ignores it in spec.config";
+            let fix = "remove it, and use spec.bootstrapServers, spec.tls and spec.authentication";
+            warnings.push(Diagnostic {
+                key: property.key,
+                ..Diagnostic::new(property.line, message, fix)
+            });
+        } else {
+            properties.push(property);
+        }
     }
     for key in CONVERTERS {
         if !properties.iter().any(|property| property.key == key) {
@@ -116,16 +137,38 @@ pub(super) fn read_worker(resource: &YamlNode) -> Document {
     properties.extend(read_debezium_version(resource));
     let (security_properties, warning) = security::read(spec);
     properties.extend(security_properties);
+    warnings.extend(warning);
     let name = resource.at(&["metadata", "name"]).and_then(YamlNode::text);
     document.workers.push(WorkerCandidate {
         kind: "KafkaConnect resource",
         name: name.unwrap_or_default().to_owned(),
         line: resource.line,
         settings: worker::by_key(properties),
-        warnings: Vec::from_iter(warning),
+        warnings,
+        error: find_dropped_tls(spec),
         ..WorkerCandidate::default()
     });
     document
+}
+
+fn is_dropped(key: &str) -> bool {
+    let has_prefix = DROPPED_PREFIXES
+        .iter()
+        .any(|prefix| key.starts_with(prefix));
+    has_prefix && !KEPT_OPTIONS.contains(&key)
+}
+
+/// Returns an error if only a dropped option asks for TLS, so that ignoring it would mean plaintext.
+fn find_dropped_tls(spec: &YamlNode) -> Option<Diagnostic> {
+    let protocol = spec.at(&["config", "security.protocol"])?;
+    let asks_for_tls = protocol.text()?.to_ascii_uppercase().ends_with("SSL");
+    if !asks_for_tls || spec.get("tls").is_some() {
+        return None;
+    }
+
+    let message = "security.protocol asks for TLS, but Strimzi ignores it in spec.config";
+    let fix = "add spec.tls, or remove the option if the brokers have no TLS";
+    Some(Diagnostic::new(protocol.line, message, fix))
 }
 
 /// Returns the version of Debezium's connector for PostgreSQL that the operator has found in the image.

@@ -1,34 +1,29 @@
 //! Resolves the TLS options for MySQL.
 
+use crate::config::raw::tls_signs::DatabaseTlsOptions;
 use crate::config::reader::ConfigReader;
+use crate::config::resolve::source::tls_request;
 use crate::config::resolve::stores::{self, PemStore, StorePurpose};
 use crate::source::mysql::options::{MySqlTlsOptions, Pem, TlsMode};
+use crate::tls::TlsRequest;
 
-pub(super) const MODE: &str = "database.ssl.mode";
-const TRUST_STORE: &str = "database.ssl.truststore";
-const KEY_STORE: &str = "database.ssl.keystore";
+const MODE: &str = DatabaseTlsOptions::MYSQL.mode;
+const TRUST_STORE: &str = DatabaseTlsOptions::MYSQL.authority;
+const KEY_STORE: &str = DatabaseTlsOptions::MYSQL.certificate;
 
-pub(super) const MODES: [(&str, TlsMode); 5] = [
-    ("disabled", TlsMode::Disabled),
-    ("preferred", TlsMode::Preferred),
-    ("required", TlsMode::Required),
-    ("verify_ca", TlsMode::VerifyCa),
-    ("verify_identity", TlsMode::VerifyIdentity),
-];
+/// Resolves the mode and reads the stores that it needs. The URL fills in what the options leave out.
+pub(super) fn options(reader: &mut ConfigReader<'_>, url: TlsRequest) -> Option<MySqlTlsOptions> {
+    let request = tls_request(reader, &DatabaseTlsOptions::MYSQL, url)?;
+    let mode = request.mode().unwrap_or_default();
 
-/// Resolves the mode and reads the stores that it needs. `url_mode` applies if no mode is set.
-pub(super) fn options(
-    reader: &mut ConfigReader<'_>,
-    url_mode: Option<TlsMode>,
-) -> Option<MySqlTlsOptions> {
-    let mode = match url_mode.filter(|_| !reader.is_set(MODE)) {
-        Some(mode) => mode,
-        None => reader.choice(MODE, &MODES.map(|(name, mode)| (name, Ok(mode))))?,
-    };
-    let verifies = matches!(mode, TlsMode::VerifyCa | TlsMode::VerifyIdentity);
-    let trust_store = store(reader, TRUST_STORE, StorePurpose::Trust, verifies);
+    let path = reader.text(TRUST_STORE).or(request.authority.as_deref());
+    let verifies = mode >= TlsMode::VerifyCa;
+    let trust_store = store(reader, TRUST_STORE, path, StorePurpose::Trust, verifies);
+
+    let path = reader.text(KEY_STORE).or(request.certificate.as_deref());
     let purpose = StorePurpose::Identity { key_password: None };
-    let key_store = store(reader, KEY_STORE, purpose, mode != TlsMode::Disabled);
+    let key_store = store(reader, KEY_STORE, path, purpose, mode != TlsMode::Disabled);
+
     let (trust_store, key_store) = (trust_store?, key_store?);
     if mode == TlsMode::VerifyCa && trust_store.is_none() {
         let message = "without a trust store, verify_ca accepts any certificate of a public CA";
@@ -54,15 +49,16 @@ fn identity(reader: &mut ConfigReader<'_>, store: PemStore) -> Option<(Pem, Pem)
     Some((Pem::Text(store.certificates.into()), Pem::Text(key.into())))
 }
 
-/// Reads the store that `key` names. Returns `None` on error and `Some(None)` if there is none.
+/// Reads the store of the option `key`. Returns `None` on error and `Some(None)` if there is none.
 fn store(
     reader: &mut ConfigReader<'_>,
     key: &str,
+    path: Option<&str>,
     purpose: StorePurpose<'_>,
     is_used: bool,
 ) -> Option<Option<PemStore>> {
     let password = reader.untrimmed(&format!("{key}.password"));
-    let Some(path) = reader.text(key) else {
+    let Some(path) = path else {
         return reader.has_no_error(key).then_some(None);
     };
     if !is_used {

@@ -2,12 +2,13 @@
 
 use percent_encoding::percent_decode_str;
 
-use super::tls::{MODE, MODES};
 use crate::config::reader::ConfigReader;
 use crate::model::{HostPort, split_scheme};
-use crate::source::mysql::options::TlsMode;
+use crate::tls::TlsRequest;
 
 const KEY: &str = "outboxd.database.connection.string";
+const UNSUPPORTED_TLS: &str = "sslMode is not DISABLED, PREFERRED, REQUIRED, VERIFY_CA or \
+                               VERIFY_IDENTITY, or another TLS parameter cannot be honoured";
 
 /// The parts of `[jdbc:]mysql://user:password@host:port/database?parameters`.
 #[derive(Default)]
@@ -17,7 +18,7 @@ pub(crate) struct MySqlUrl {
     pub(crate) user: Option<String>,
     pub(crate) password: Option<String>,
     pub(crate) database: Option<String>,
-    pub(super) tls_mode: Option<TlsMode>,
+    pub(crate) tls: TlsRequest,
     has_other_parameters: bool,
 }
 
@@ -31,7 +32,7 @@ impl MySqlUrl {
         let url = Self::parse(text).inspect_err(|error| reader.problem(KEY, *error, fix));
         let url = url.ok()?;
         if url.has_other_parameters {
-            let message = "parameters other than user, password and sslMode have no effect";
+            let message = "parameters other than user, password and those for TLS have no effect";
             reader.warning(KEY, message, "remove them from the URL");
         }
         Some(url)
@@ -56,13 +57,15 @@ impl MySqlUrl {
             return Err("the URL has several hosts, but all instances must use one endpoint");
         }
         let address = HostPort::parse(address, 0).map_err(|_| "the URL has an invalid port")?;
+        let (tls, parameters) = TlsRequest::from_query(parameters).map_err(|_| UNSUPPORTED_TLS)?;
         let mut url = Self {
             host: Some(address.host).filter(|host| !host.is_empty()),
             port: Some(address.port).filter(|port| *port > 0),
             user: decode(user)?,
             password: decode(password)?,
             database: decode(database)?,
-            ..Self::default()
+            tls,
+            has_other_parameters: false,
         };
         for pair in parameters.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -71,40 +74,14 @@ impl MySqlUrl {
         Ok(url)
     }
 
-    /// Returns the option that has the effect of the URL's TLS mode.
-    pub(crate) fn tls_option(&self) -> Option<(&'static str, String)> {
-        let (name, _) = MODES.iter().find(|(_, it)| Some(*it) == self.tls_mode)?;
-        Some((MODE, (*name).to_owned()))
-    }
-
     fn set_parameter(&mut self, name: &str, value: &str) -> Result<(), &'static str> {
-        let is_about_tls = ["ssl", "tls", "cert"].iter().any(|it| name.contains(it));
         match name {
             "user" => self.user = decode(value)?,
             "password" => self.password = decode(value)?,
-            "sslmode" => self.tls_mode = Some(tls_mode(value)?),
-            // Ignoring it could make the connection less secure than was asked for.
-            _ if is_about_tls && !value.eq_ignore_ascii_case("false") => {
-                return Err("the URL has a TLS parameter other than sslMode");
-            }
             _ => self.has_other_parameters = true,
         }
         Ok(())
     }
-}
-
-/// Parses the mode as MySQL's or MariaDB's driver names it.
-fn tls_mode(text: &str) -> Result<TlsMode, &'static str> {
-    const MARIADB_MODES: [(&str, TlsMode); 3] = [
-        ("disable", TlsMode::Disabled),
-        ("trust", TlsMode::Required),
-        ("verify_full", TlsMode::VerifyIdentity),
-    ];
-    let text = text.replace('-', "_");
-    let mut modes = MODES.into_iter().chain(MARIADB_MODES);
-    let mode = modes.find(|(name, _)| name.eq_ignore_ascii_case(&text));
-    mode.map(|(_, mode)| mode)
-        .ok_or("sslMode is not DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY")
 }
 
 /// Decodes a part of the URL, which is absent if it is empty.

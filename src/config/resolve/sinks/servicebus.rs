@@ -5,7 +5,7 @@ use crate::config::resolve::ConfigReader;
 use crate::config::resolve::connection_string::NamespaceConnectionString;
 use crate::config::resolve::sink_type::{ResolvedSink, SinkType};
 use crate::config::resolve::tokens::{self, TokenTarget};
-use crate::model::{DatabaseKind, HostPort, Naming, Renewal, TopicName, split_scheme};
+use crate::model::{HostPort, Naming, Renewal, TopicName, split_scheme};
 use crate::router::MessageId;
 use crate::sink::servicebus::CAPABILITIES;
 use crate::sink::{ServiceBusCredential, ServiceBusOptions};
@@ -105,11 +105,6 @@ fn message_id(reader: &mut ConfigReader<'_>) -> Option<MessageId> {
             ("digest", Ok(MessageId::Digest)),
         ];
         return reader.choice(MessageId::OPTION, &choices);
-    }
-    if reader.raw().source().database() == DatabaseKind::Cosmos {
-        let message = "a document's id is unique only within its partition key, and duplicate detection \
-            drops a message whose id Service Bus has already seen";
-        reader.warning(MessageId::OPTION, message, MessageId::ADVICE);
     }
     Some(MessageId::Default)
 }

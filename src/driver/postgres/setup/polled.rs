@@ -82,7 +82,6 @@ impl PollSetupState {
                 None => planned.queue.count_expired(database).await,
             };
             notices.extend(expired_rows_finding(
-                config,
                 &planned.queue,
                 expired_count.map_err(Into::into),
             ));

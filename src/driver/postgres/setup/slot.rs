@@ -1,15 +1,14 @@
 //! Setup steps that create the replication slot.
 //!
-//! `run` does not take a snapshot once the slot exists, so slot creation is deferred to `run` if a
-//! snapshot has rows to send. If the tables are empty, the slot is created immediately so that it
-//! captures all subsequent events.
+//! `run` takes no snapshot for a slot that `setup` has put on record, so slot creation is deferred to
+//! `run` if a snapshot has rows to send. If the tables are empty, the slot is created immediately so that
+//! it captures all subsequent events.
 
 use postgres_protocol::escape::escape_literal;
 
 use super::step::{RowFacts, SetupStep, StepKind, as_owner, extract_statement, notice, step};
 use crate::config::PostgresSettings;
 use crate::model::TableName;
-use crate::relay::check_older_rows;
 use crate::relay::wal::Survey;
 use crate::relay::wal::findings::conversion::unconverted_slot;
 use crate::source::postgres::{
@@ -43,7 +42,7 @@ pub(super) async fn is_left_to_run(database: &Database, survey: &Survey) -> bool
 }
 
 /// Returns the notices for a slot that another tool has created, and that nobody has read.
-pub(super) async fn describe_unread_slot(database: &Database, survey: &Survey) -> Vec<SetupStep> {
+pub(super) fn describe_unread_slot(survey: &Survey) -> Vec<SetupStep> {
     let (config, facts) = (survey.config(), &survey.facts);
     let mut notices = Vec::new();
     if !survey.situation.answers.is_unread || !survey.state.is_known() {
@@ -58,12 +57,8 @@ pub(super) async fn describe_unread_slot(database: &Database, survey: &Survey) -
         )));
     }
 
-    match Box::pin(check_older_rows(database, config, &facts.stream)).await {
-        Ok(warning) => notices.extend(warning.map(|warning| notice(warning.to_string()))),
-        Err(error) => notices.push(notice(format!(
-            "Cannot tell whether the outbox has rows from before replication slot {name}, which are not sent: {error}"
-        ))),
-    }
+    let findings = survey.older_rows_finding.iter();
+    notices.extend(findings.map(|finding| notice(finding.to_string())));
     notices
 }
 

@@ -21,7 +21,8 @@ pub(super) async fn count(
     let unknown = Some(None.into());
 
     let mut outboxes = stream.tables.clone();
-    let is_filtered = if survey.related.holding_slot.is_some() && stream.slot.is_none() {
+    let is_starting = survey.related.holding_slot.is_some() && stream.slot.is_none();
+    let is_filtered = if is_starting || survey.situation.owes_snapshot() {
         let Ok(start) = DueStart::find(database, survey).await else {
             return unknown;
         };

@@ -24,6 +24,8 @@ pub(super) enum Record {
     Missing,
     /// The slot was created for the connector, which has not read it.
     NeverRead,
+    /// The same, but the server's statistics show that something has.
+    ReadByAnother,
     /// The connector has read the slot, and has left no final position on this database system.
     Killed,
     StoppedAt(Lsn),
@@ -54,6 +56,7 @@ pub(super) enum Doubt {
     NoStore,
     NotOnRecord,
     DebeziumsOffset,
+    ReadByAnother,
     MovedAfterStop,
     OffsetOutOfReach,
     OffsetUnread,
@@ -80,6 +83,7 @@ pub(super) fn decide(slot: SlotEvidence) -> Decision {
         (_, Offset::Debeziums) => Keep(Doubt::DebeziumsOffset),
         (Record::NoStore, _) => Keep(Doubt::NoStore),
         (Record::Missing, _) => Keep(Doubt::NotOnRecord),
+        (Record::ReadByAnother, _) => Keep(Doubt::ReadByAnother),
 
         // A restart of the server can take a slot back, but only a reader takes it further.
         (Record::StoppedAt(last), _) if slot.confirmed.is_some_and(|now| now <= last) => Remove,
@@ -120,6 +124,10 @@ mod tests {
             (Record::NoStore, unless_debezium(Keep(Doubt::NoStore))),
             (Record::Missing, unless_debezium(Keep(Doubt::NotOnRecord))),
             (Record::NeverRead, [Remove, debezium, out_of_reach, Remove]),
+            (
+                Record::ReadByAnother,
+                unless_debezium(Keep(Doubt::ReadByAnother)),
+            ),
             (Record::Killed, [Remove, debezium, out_of_reach, unread]),
             (Record::StoppedAt(POSITION), unless_debezium(Remove)),
             (Record::StoppedAt(AFTER), unless_debezium(Remove)),

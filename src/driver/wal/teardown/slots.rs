@@ -97,6 +97,7 @@ const fn describe(doubt: Doubt) -> &'static str {
         }
         Doubt::NotOnRecord => "nothing shows that outboxd has created or read it",
         Doubt::DebeziumsOffset => "its latest offset is Debezium's",
+        Doubt::ReadByAnother => "something else has read it, and outboxd never has",
         Doubt::MovedAfterStop => "something else has moved it since outboxd stopped",
         Doubt::OffsetOutOfReach => {
             "Debezium may have taken it over: outboxd has recorded no clean stop, and does not read the store \

@@ -39,8 +39,8 @@ impl ChangeRelay<'_> {
         self.writer.ledger.gaps().recall_skips(status);
         let rows = snapshot::send(
             &*self.source,
-            position,
-            backfill,
+            (position, backfill),
+            &self.writer.ledger,
             planner,
             delivery,
             &mut self.snapshot_pause,
@@ -110,6 +110,7 @@ impl ChangeRelay<'_> {
             "Snapshot: sending the rows that exist at {end}. If interrupted, it starts again, without the rows that have been deleted by then."
         );
         self.send_rows(session, planner, start, None, stop).await?;
+        self.writer.ledger.change(|record| record.owed_rows = None);
 
         // If the write fails, the next attempt repeats it instead of the snapshot.
         let progress = self.progress.insert(Progress::new(start.clone()));

@@ -149,6 +149,13 @@ impl<'c> ChangeRelay<'c> {
             let inherited = Box::pin(self.load_gaps(session, stored.is_some())).await?;
             is_inherited = stored.is_none() && inherited.is_some();
             stored = self.catch_up(session, stored.or(inherited)).await?;
+
+            let has_run = self.has_started || self.writer.positions.has_own_position;
+            if !has_run && !is_inherited {
+                preflight
+                    .findings
+                    .extend(self.context.config.refuse_guesses());
+            }
         }
         if let Some(stored) = stored.as_ref().filter(|_| is_writable) {
             let bypass = preflight.bypass.as_deref();

@@ -49,6 +49,25 @@ async fn stopped_snapshot_restarts_at_the_same_position() {
         (connector.stored(), connector.is_snapshot_due()),
         (Some(2), false)
     );
+    assert!(connector.gaps().await.open.is_empty());
+}
+
+#[tokio::test]
+async fn new_rows_do_not_hide_the_deleted_ones_of_a_stopped_snapshot() {
+    let connector = with_rows(&["a", "b"]);
+    connector.sink.acknowledge(1);
+    connector.run_until_sent(2).await;
+
+    connector.change(|log| {
+        log.transactions.push(vec![event("c"), event("d")]);
+        log.deleted = vec!["a".to_owned(), "b".to_owned()];
+    });
+    connector.sink.acknowledge(usize::MAX);
+    connector.run_until_sent(6).await;
+
+    let gaps = connector.gaps().await.open;
+    assert_eq!(gaps.len(), 1);
+    assert!(gaps[0].cause.contains("interrupted snapshot"), "{gaps:?}");
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! The start of exactly-once delivery, and the decision to fall back to at least once.
+//! The start of exactly-once delivery.
 //!
 //! Only the holder of the slot, or of the locks of all polled tables, fences earlier producers. The
 //! producer ends with its database connection, and every failure leads back to this step. The
@@ -30,10 +30,8 @@ pub(crate) struct Guarantee {
     pub(crate) options: TransactionOptions,
     pub(crate) topic: PositionTopic,
     pub(crate) writer: WriterIdentity,
-    /// Whether a transactional producer has started in this process, which rules out a fallback.
+    /// Whether a transactional producer has started in this process.
     has_started: bool,
-    /// Whether the source remembers that an earlier process has delivered exactly once.
-    pub(in crate::relay::delivery) was_provided: bool,
     /// Whether the next producer tries each topic on its own, to find the one that is refused.
     pub(in crate::relay::delivery) distrusts_topics: bool,
     /// The limit with which the next producer starts.
@@ -68,7 +66,6 @@ impl Guarantee {
             },
             writer,
             has_started: false,
-            was_provided: false,
             distrusts_topics: false,
         })
     }
@@ -78,17 +75,16 @@ impl Guarantee {
     }
 
     /// Fences earlier producers and reads the position. The caller must hold the source's slot or
-    /// lock. Returns `None` if events are to be delivered at least once from now on.
+    /// lock.
     ///
     /// # Errors
-    /// Fails on a transient error, and on a refusal that permits no fallback.
+    /// Fails on a transient error, and if the brokers refuse transactions.
     pub(in crate::relay::delivery) async fn start(
         &mut self,
         driver: &Arc<dyn SinkDriver>,
-    ) -> Result<Option<SinkConnection>, Failure> {
-        let Ok(broker) = driver.transactions() else {
-            return Ok(None);
-        };
+    ) -> Result<SinkConnection, Failure> {
+        let transactions = driver.transactions();
+        let broker = transactions.map_err(|lack| refusal(lack.reason.to_string()))?;
         driver.ready().await?;
 
         let mut outcome = self.open(driver, broker).await?;
@@ -101,10 +97,10 @@ impl Guarantee {
             Ok(connection) => {
                 self.log_start(&connection);
                 self.has_started = true;
-                Ok(Some(connection))
+                Ok(connection)
             }
             Err(error) if is_transient(&error) => Err(transient(&error)),
-            Err(error) => self.fall_back(broker, &error).await.map(|()| None),
+            Err(error) => Err(refusal(error.to_string())),
         }
     }
 
@@ -119,20 +115,14 @@ impl Guarantee {
         }
 
         let exactly_once = connection.exactly_once.as_ref();
-        match exactly_once.and_then(|state| state.stored.value.as_deref()) {
-            Some(position) if self.writer.is_foreign(position) => {
-                tracing::warn!("{}.", namesake_warning(topic, id));
-            }
-            None if self.was_provided => tracing::info!(
-                "Topic {topic} has no position for this connector. If one was deleted, the events \
-                 since the slot's position will be duplicated."
-            ),
-            _ => {}
+        let position = exactly_once.and_then(|state| state.stored.value.as_deref());
+        if position.is_some_and(|position| self.writer.is_foreign(position)) {
+            tracing::warn!("{}.", namesake_warning(topic, id));
         }
     }
 
     /// Makes one attempt to open a transactional producer. The outer error means that no client
-    /// could be created. Only the inner one, from setting up transactions, can lead to a fallback.
+    /// could be created. The inner one comes from setting up transactions.
     async fn open(
         &self,
         driver: &Arc<dyn SinkDriver>,
@@ -190,47 +180,6 @@ impl Guarantee {
             client.rewrite_position(&self.topic, &stored).await?;
         }
         Ok((topics, stored))
-    }
-
-    /// Warns that the guarantee is not provided, or fails if it has to be.
-    async fn fall_back(
-        &self,
-        broker: &dyn TransactionalSink,
-        cause: &TransactionSetupError,
-    ) -> Result<(), Failure> {
-        let option = TransactionOptions::FALLBACK;
-        if !self.options.may_fall_back {
-            return Err(refusal(format!("{cause}; {option} is none")));
-        }
-
-        let mut caveat = String::new();
-        let has_delivered_exactly_once = match broker.read_position(&self.topic).await {
-            _ if self.has_started => true,
-            Ok(stored) => stored.as_ref().is_some_and(has_own_position),
-            Err(error) if is_transient(&error) => return Err(transient(&error)),
-            Err(_) if self.was_provided => true,
-            Err(_) => {
-                caveat = format!(
-                    " Whether this connector has delivered exactly once before is unknown, because topic \
-                     {} cannot be read.",
-                    self.topic.name
-                );
-                false
-            }
-        };
-        if has_delivered_exactly_once {
-            return Err(refusal(format!(
-                "{cause}. This connector has delivered exactly once, so it does not fall back; to give up \
-                 the guarantee, remove exactly.once.support and exactly.once.source.support"
-            )));
-        }
-
-        tracing::warn!(
-            "Exactly-once delivery is unavailable, so events are delivered at least once and a crash can \
-             cause duplicates: {cause}. Then restart outboxd.{caveat} To refuse to start instead, set \
-             {option}=none."
-        );
-        Ok(())
     }
 }
 

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::clock;
 use crate::model::{RelationId, SnapshotNarrowing, TableName, Timestamp};
 use crate::relay::gaps::ledger::{
-    Backfill, BackfillState, Dismissal, Gap, GapBoundary, GapKind, GapLedger, KnownTables, MAX_GAPS,
+    Backfill, BackfillState, Dismissal, Gap, GapBoundary, GapKind, GapLedger, KnownTables,
+    MAX_GAPS, OwedRows,
 };
 use crate::source::changes::{EarlierRows, Obstacle, Suspicion, TableFact};
 
@@ -21,6 +22,9 @@ pub(in crate::relay) struct LedgerRecord {
     /// Whether the connector has never had an outbox, and has therefore kept its first position. If a
     /// table's name is misspelt, the log then still has its events when the name is corrected.
     pub(in crate::relay) holds_position: bool,
+    /// The rows of an unfinished snapshot. Releases up to 0.1.6 neither store nor keep this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::relay) owed_rows: Option<OwedRows>,
 }
 
 /// The content of [`SideRecord::Closures`](crate::source::changes::SideRecord::Closures).
@@ -95,6 +99,13 @@ impl LedgerRecord {
         self.open_once(cause.to_owned(), None);
     }
 
+    /// Opens the gap for rows of these tables that an interrupted snapshot can no longer send.
+    pub(in crate::relay) fn on_snapshot_rows_deleted(&mut self, tables: Vec<String>) {
+        let mut gap = OwedRows::gap();
+        gap.set_tables(tables);
+        self.open(gap);
+    }
+
     /// Opens a gap, unless an interrupted attempt has done so.
     fn open_once(&mut self, cause: String, since: Option<Timestamp>) -> Gap {
         let is_same = |gap: &&Gap| gap.cause == cause && gap.result.is_none();
@@ -153,6 +164,7 @@ impl LedgerRecord {
     pub(in crate::relay) fn on_first_start(&mut self, listing: &ListedOutboxes<'_>) {
         self.outboxes = KnownTables::default();
         self.holds_position = true;
+        self.owed_rows = None;
         self.on_start(listing);
     }
 

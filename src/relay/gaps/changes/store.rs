@@ -295,4 +295,11 @@ mod tests {
         assert_preserved(&record, &json!(loaded.record).to_string());
         assert_preserved(&closures, &json!(loaded.closures).to_string());
     }
+
+    #[test]
+    fn ledger_of_format_8_opens_whole() {
+        let record = read_sample("format-8-ledger.json");
+        let loaded = Loaded::parse(Some(&record), None);
+        assert_preserved(&record, &json!(loaded.record).to_string());
+    }
 }

@@ -4,7 +4,7 @@
 //! - `retention` decides whether they can all still be there, and `statistics` whether the server
 //!   can tell yet.
 //! - `sample` selects those that fit the limits of an automatic audit.
-//! - `forecast` and `older_rows` report what a start will miss.
+//! - `forecast` reports what a start will miss, and `older_rows` judges the rows before another tool's slot.
 //!
 //! An audit waits until the gap's writers have ended, and for their statistics. Before it closes
 //! the gap, it also waits until every other session has been idle, because only then does a session
@@ -28,8 +28,7 @@ mod sample;
 mod statistics;
 
 pub(crate) use forecast::{ExpectedGap, GapForecast};
-pub(crate) use older_rows::check_older_rows;
-pub(in crate::relay) use older_rows::report_older_rows;
+pub(crate) use older_rows::{judge_older_rows, review_older_rows};
 
 use super::audit::{AuditAttempt, GapAudit};
 use super::list::GapList;

@@ -9,7 +9,9 @@ use super::mark::{mark_at, surviving_mark};
 use super::tracker::Tracker;
 use super::{Gaps, Stored};
 use crate::model::{Xid, list_names};
-use crate::relay::gaps::ledger::{Backfill, BackfillState, Gap, GapBoundary, KnownTables};
+use crate::relay::gaps::ledger::{
+    Backfill, BackfillState, Gap, GapBoundary, KnownTables, OwedRows,
+};
 use crate::source::postgres::{
     Observation, PublicationFingerprint, SlotSession, SnapshotMode, SourceError,
 };
@@ -38,6 +40,9 @@ pub(in crate::relay) struct FirstStartNote {
     /// See [`Self::unfinished_snapshot`]. Releases up to 0.1.5 neither store nor keep this.
     #[serde(skip_serializing_if = "Option::is_none")]
     snapshot: Option<SnapshotExtent>,
+    /// The rows of that snapshot. Releases up to 0.1.6 neither store nor keep this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::relay) owed_rows: Option<OwedRows>,
 }
 
 /// The existing rows that a first start sends, from the fewest to the most.
@@ -257,12 +262,11 @@ impl Gaps {
         Ok(())
     }
 
-    /// Opens a gap for the rows that the unfinished snapshot of this note would have sent, and for
-    /// all later ones.
+    /// Opens this gap for the rows of the note's unfinished snapshot.
     pub(in crate::relay) async fn open_snapshot_gap(
         &self,
         database: &dyn SlotSession,
-        reason: Abandonment,
+        gap: Gap,
         note: &FirstStartNote,
     ) -> Result<(), SourceError> {
         let now = database.observe(self.source(), &[]).await?;
@@ -276,7 +280,7 @@ impl Gaps {
             until_xid: now.next_xid.0,
             until_time: Some(now.time),
             routing: Some(tracker.settings.routing),
-            ..reason.to_gap()
+            ..gap
         };
         gap.set_tables(
             tracker
@@ -285,10 +289,11 @@ impl Gaps {
                 .map(|(_, name)| name.to_string())
                 .collect(),
         );
-        tracing::warn!(
-            "Gap {id} opened: {}. All rows of the outbox will be audited.",
-            gap.cause
-        );
+        let outlook = match gap.result {
+            Some(_) => "They may not have been sent",
+            None => "All rows of the outbox will be audited",
+        };
+        tracing::warn!("Gap {id} opened: {}. {outlook}.", gap.cause);
         tracker.ledger.put(gap);
         drop(tracker);
 

@@ -138,15 +138,6 @@ impl Gaps {
         self.tracker_for_change().on_slot_created();
     }
 
-    /// Records that nobody is known to have read the slot, so that older rows may be unsent.
-    pub(in crate::relay) fn on_unread_slot(&self) {
-        self.0.has_unread_slot.notify_one();
-    }
-
-    pub(in crate::relay) async fn wait_for_unread_slot(&self) {
-        self.0.has_unread_slot.notified().await;
-    }
-
     /// Returns whether the server retains WAL for the slot, or `None` before the first inspection.
     pub(in crate::relay) fn retains_wal(&self) -> Option<bool> {
         *self.0.retains_wal.lock()

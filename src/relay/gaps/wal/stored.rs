@@ -78,7 +78,7 @@ pub(crate) struct CommentGaps {
     pub(super) checkpoint: Option<PublicationCheckpoint>,
     #[serde(flatten)]
     pub(crate) ledger: GapLedger,
-    /// Whether the slot's events have been delivered exactly once, with a position in Kafka.
+    /// Whether a release up to 0.1.6 has delivered the slot's events exactly once. It is only preserved.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) exactly_once: bool,
     /// Set from the creation of a holding slot until just after the first checkpoint.

@@ -6,7 +6,7 @@ use super::isolation::{ErrorScope, ScopedFindings};
 use super::table::describe_event_columns;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{MAX_LISTED_NAMES, TableName, WorkTable, advice, list_names};
+use crate::model::{MAX_LISTED_NAMES, WorkTable, advice, list_names};
 use crate::source::postgres::{IgnoreReason, OtherTable, OutboxFacts, StreamFacts, TableKind};
 
 /// Checks the captured tables that are not outboxes, and reports which of them can be ignored.
@@ -180,7 +180,7 @@ pub(super) fn unreadable_tables_finding(
 
 /// Returns advice on how to exclude these tables.
 fn exclusion_advice(others: &[&OtherTable], config: &PostgresSettings) -> String {
-    let patterns: Vec<String> = others.iter().map(|other| pattern(&other.name)).collect();
+    let patterns: Vec<String> = others.iter().map(|other| other.name.to_pattern()).collect();
     let setting = match others.len() {
         0..=MAX_LISTED_NAMES => format!("outboxd.tables.ignored={}", patterns.join(",")),
         _ => "outboxd.tables.ignored to a pattern that matches them".to_owned(),
@@ -193,17 +193,6 @@ fn exclusion_advice(others: &[&OtherTable], config: &PostgresSettings) -> String
         true => format!("remove {noun} from table.include.list, or set {setting}"),
         false => format!("list the outbox in table.include.list, or set {setting}"),
     }
-}
-
-/// Returns a pattern that matches only this table name. It has no backslashes unless the name needs
-/// them, because JSON and `.properties` files would need them doubled.
-fn pattern(name: &TableName) -> String {
-    let escape = |c: char| match c {
-        c if c.is_alphanumeric() || c == '_' || c == '-' => c.to_string(),
-        '.' | '$' | '*' | '+' | '?' | '|' | '(' | ')' | '{' | '}' | ' ' => format!("[{c}]"),
-        c => format!("\\{c}"),
-    };
-    name.to_string().chars().map(escape).collect()
 }
 
 fn names(others: &[&OtherTable]) -> String {
@@ -219,6 +208,7 @@ fn names(others: &[&OtherTable]) -> String {
 mod tests {
     use super::super::samples::{self, assert_single_finding};
     use super::*;
+    use crate::model::TableName;
     use crate::model::finding::Severity;
     use crate::relay::error::PreflightError;
 
@@ -261,7 +251,7 @@ mod tests {
             name: name.to_owned(),
         };
         for name in ["a_b", "a.b", "a,b (c) $[d]\\^-é "] {
-            let list = crate::model::PatternList::new(&pattern(&table("app", name))).unwrap();
+            let list = crate::model::PatternList::new(&table("app", name).to_pattern()).unwrap();
             assert_eq!(list.matches(&format!("app.{name}")), Ok(true), "{name}");
             assert_eq!(list.matches("app_a.b"), Ok(false), "{name}");
         }

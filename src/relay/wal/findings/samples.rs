@@ -16,6 +16,8 @@ pub(in crate::relay) fn config() -> PostgresSettings {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("connectors/claims-outbox.json");
     let overrides = [
         "bootstrap.servers=localhost:9092",
+        "key.converter=",
+        "value.converter=",
         "database.user=relay",
         "database.password=secret",
         "slot.name=claims",

@@ -71,7 +71,7 @@ pub(super) fn check_outbox(
 }
 
 fn check_structure(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Finding> {
-    let mut findings = Vec::from_iter(check_child_tables(outbox, config));
+    let mut findings = Vec::new();
     if config.source.tables.is_unrouted(&outbox.table.name) {
         let fix = "correct the transforms or the converters, or list a column that no consumer needs in \
                    column.exclude.list";
@@ -203,36 +203,6 @@ pub(super) fn check_wal_logging(
         .partitions
         .iter()
         .filter_map(check_partition)
-        .collect()
-}
-
-/// Warns about child tables that the include list does not match.
-///
-/// A child's rows arrive under its own name. Omitting it may be intentional, as for an archive, and
-/// Debezium does not send its rows either.
-fn check_child_tables(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Finding> {
-    let tables = &config.source.tables;
-    // A child table has all of its parent's columns.
-    let is_unlisted = |child: &&TableName| {
-        let kind = tables.kind(child, |_| true);
-        tables.has_include_list() && kind == Ok(TableKind::Foreign)
-    };
-    let name = &outbox.table.name;
-    let warning = |child: &TableName| {
-        Finding::warning(
-            format!(
-                "Table {child} inherits from table {name} but does not match table.include.list, so events written to the child table will not be sent."
-            ),
-            advice(format!(
-                "add {child} to table.include.list if it receives events; otherwise no action is needed"
-            )),
-        )
-    };
-    outbox
-        .children
-        .iter()
-        .filter(is_unlisted)
-        .map(warning)
         .collect()
 }
 
@@ -437,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn unlogged_foreign_and_child_tables_are_reported() {
+    fn unlogged_and_foreign_tables_are_reported() {
         let table = |name: &str| TableName {
             schema: "public".to_owned(),
             name: name.to_owned(),
@@ -466,11 +436,6 @@ mod tests {
             &["public.outbox_1 of table public.outbox is a foreign table"],
         );
         assert_findings(&partition(Storage::Logged), Severity::Ok, &["every column"]);
-        assert_findings(
-            &findings_with(|stream| stream.tables[0].children = vec![table("outbox_old")]),
-            Severity::Warning,
-            &["Table public.outbox_old inherits from table public.outbox"],
-        );
     }
 
     #[test]

@@ -59,12 +59,10 @@ impl WalRelay<'_> {
             .disconnect(config.delivery.server_shutdown_grace);
 
         let sink = self.producer.options().clone();
-        let _note_task = if self.producer.is_exactly_once() {
-            let guarantee = self.guarantee_start(&prepared, stop);
-            Some(guarantee.fence(&mut upstream, &disconnect).await?)
-        } else {
-            None
-        };
+        if self.producer.is_exactly_once() {
+            let guarantee = self.guarantee_start(stop);
+            guarantee.fence(&mut upstream, &disconnect).await?;
+        }
 
         let delivery = self.producer.open(&config.delivery, status).await?;
         if let Some(reason) = delivery.on_connected(system.clone()).break_reason() {
@@ -203,6 +201,7 @@ impl WalRelay<'_> {
                 warning_log: &mut self.warning_log,
                 slot_guard: &mut self.slot_guard,
                 first_start: &mut self.first_start,
+                older_rows_judge: self.older_rows_judge,
                 slot_use,
                 has_stood_by: &mut self.has_stood_by,
                 last_backend_pid: self.last_backend_pid,
@@ -277,7 +276,7 @@ impl WalRelay<'_> {
         self.status.alive_during(annotate).await.into()
     }
 
-    /// Sends the existing rows, then creates the slot.
+    /// Sends the existing rows, then creates the slot if it is missing.
     async fn snapshot(
         &mut self,
         prepared: &PreparedStream,
@@ -285,7 +284,7 @@ impl WalRelay<'_> {
         stop: &Stop,
     ) -> Result<(), Failure> {
         let mut translator = self.translator()?;
-        let guarantee = self.guarantee_start(prepared, stop);
+        let guarantee = self.guarantee_start(stop);
         guarantee.test_before_snapshot().await?;
 
         let limits = &self.config.delivery;
@@ -316,16 +315,10 @@ impl WalRelay<'_> {
         Ok(())
     }
 
-    fn guarantee_start<'a>(
-        &'a mut self,
-        prepared: &'a PreparedStream,
-        stop: &'a Stop,
-    ) -> GuaranteeStart<'a> {
+    fn guarantee_start<'a>(&'a mut self, stop: &'a Stop) -> GuaranteeStart<'a> {
         GuaranteeStart {
             producer: &mut self.producer,
             config: self.config,
-            prepared,
-            gaps: &self.gaps,
             stop,
             status: self.status,
         }

@@ -605,6 +605,10 @@ impl SlotSession for CatalogSession {
         Ok(None)
     }
 
+    async fn count_waiting_events(&self, _: &SourceOptions) -> Result<Option<u64>> {
+        Ok(None)
+    }
+
     async fn is_slot_younger(&self, _: &SourceOptions) -> Result<bool> {
         Ok(false)
     }

@@ -94,7 +94,6 @@ impl Checker<'_> {
             },
             // Without any permission, the client cannot tell whether the topic exists.
             Err(Denied(_)) => {
-                self.evidence.is_position_hidden = true;
                 let cluster = inspect(self.kafka, CHECK_TIMEOUT).await;
                 (
                     "read",
@@ -114,11 +113,11 @@ impl Checker<'_> {
     ) {
         let name = &topic.name;
 
-        self.evidence.has_own_position = stored.value.as_deref().is_some_and(self.is_own_position);
+        let has_own_position = stored.value.as_deref().is_some_and(self.is_own_position);
         self.evidence
             .findings
             .push(Finding::ok(match &stored.value {
-                Some(_) if self.evidence.has_own_position => {
+                Some(_) if has_own_position => {
                     format!("Topic {name} has outboxd's position.")
                 }
                 Some(_) => {

@@ -6,6 +6,7 @@ use super::*;
 
 const KEY: Option<&[u8]> = Some(b"k");
 const LOOKUP: Option<Route> = Some(Route::LOOKUP);
+const AMPLE_MEMORY: usize = 1 << 30;
 
 /// Returns a partitioner that has delivered a record to each of the topic's partitions.
 fn with_topic(count: i32) -> OrderedPartitioner {
@@ -99,6 +100,7 @@ fn partition_moves_only_with_nothing_in_flight_and_then_starts_alone() {
 fn partitions_are_dealt_evenly() {
     for (extra_clients, expected) in [(1, [6, 6, 0, 0]), (3, [0, 4, 4, 4])] {
         let partitions = with_topic(12);
+        partitions.share_memory(AMPLE_MEMORY);
         partitions.set_extra_clients(extra_clients);
 
         let mut counts = [0; 4];
@@ -107,6 +109,130 @@ fn partitions_are_dealt_evenly() {
         }
         assert_eq!(counts, expected);
     }
+}
+
+/// Delivers a record to each partition of a topic, all in flight at once. Returns their clients.
+fn deliver_round(partitions: &OrderedPartitioner, topic: usize, count: i32) -> Vec<usize> {
+    let name = topic.to_string();
+    let admit = |number| partitions.admit(&name, Some(number), None).unwrap().client;
+    let clients = (0..count).map(admit).collect();
+
+    for number in 0..count {
+        partitions.on_delivered(&name, number);
+    }
+    clients
+}
+
+/// Returns a partitioner that has delivered to all partitions, and has then got 31 extra clients.
+fn with_spread_topics(topics: usize, count: i32, bytes: usize) -> OrderedPartitioner {
+    let partitions = OrderedPartitioner::default();
+    for topic in 0..topics {
+        deliver_round(&partitions, topic, count);
+    }
+
+    partitions.share_memory(bytes);
+    partitions.set_extra_clients(31);
+    partitions
+}
+
+fn count_distinct(clients: Vec<usize>) -> usize {
+    BTreeSet::from_iter(clients).len()
+}
+
+#[test]
+fn few_topics_get_many_clients_and_many_topics_one() {
+    for (topics, count, expected) in [(1, 96, 31), (8, 12, 12), (120, 24, 1), (2000, 1, 1)] {
+        let partitions = with_spread_topics(topics, count, AMPLE_MEMORY);
+        let mut loads = [0_usize; 32];
+        for topic in 0..topics {
+            let clients = deliver_round(&partitions, topic, count);
+            for &client in &clients {
+                loads[client] += 1;
+            }
+            assert_eq!(count_distinct(clients), expected, "{topics} topics");
+        }
+
+        // No client has more than one topic's partitions above another's.
+        let (least, most) = (loads[1..].iter().min(), loads[1..].iter().max());
+        let per_client = (count.unsigned_abs() as usize).div_ceil(expected);
+        assert!(most.unwrap() - least.unwrap() <= per_client, "{loads:?}");
+    }
+}
+
+#[test]
+fn topic_that_becomes_busy_among_many_gets_more_clients() {
+    let partitions = with_spread_topics(120, 24, AMPLE_MEMORY);
+    assert_eq!(count_distinct(deliver_round(&partitions, 0, 24)), 1);
+
+    for _ in 0..100 {
+        deliver_round(&partitions, 0, 24);
+    }
+    assert!(count_distinct(deliver_round(&partitions, 0, 24)) >= 20);
+    assert_eq!(count_distinct(deliver_round(&partitions, 1, 24)), 1);
+}
+
+#[test]
+fn topic_gets_further_clients_only_while_its_copies_fit() {
+    // A copy of this topic takes 1 MiB.
+    const PARTITIONS: i32 = 248;
+    for (mebibytes, expected) in [(0, 1), (4, 5)] {
+        let partitions = with_spread_topics(1, PARTITIONS, mebibytes << 20);
+        for _ in 0..10 {
+            let clients = deliver_round(&partitions, 0, PARTITIONS);
+            assert_eq!(count_distinct(clients), expected);
+        }
+        assert_eq!(partitions.share_memory(0), mebibytes << 20);
+    }
+}
+
+#[test]
+fn topics_that_arrive_in_runs_share_the_memory_evenly() {
+    // This is the room that the default budget leaves with two brokers.
+    const BYTES: usize = 7 << 20;
+    for (count, expected) in [(12, 12), (24, 8)] {
+        let partitions = with_spread_topics(8, count, BYTES);
+        for topic in 0..8 {
+            let clients = deliver_round(&partitions, topic, count);
+            assert_eq!(count_distinct(clients), expected, "topic {topic}");
+        }
+    }
+}
+
+#[test]
+fn busy_topic_is_not_held_up_if_it_cannot_get_another_client() {
+    // The first topic takes all the memory, and the second gets its one extra client.
+    let partitions = with_spread_topics(1, 24, 1 << 20);
+    for topic in [0, 1, 1] {
+        deliver_round(&partitions, topic, 24);
+    }
+
+    for number in (0..24).cycle().take(4096) {
+        assert!(partitions.admit("1", Some(number), None).is_some());
+    }
+}
+
+#[test]
+fn busy_partition_changes_its_client_only_with_nothing_in_flight() {
+    let partitions = with_spread_topics(120, 24, AMPLE_MEMORY);
+    let former = deliver_round(&partitions, 0, 24)[0];
+
+    // The topic's records flow until it is due more clients.
+    let mut in_flight = [0; 24];
+    for number in (0..24).cycle().take(4096) {
+        let Some(route) = partitions.admit("0", Some(number), None) else {
+            break;
+        };
+        assert_eq!(route.client, former);
+        in_flight[number.unsigned_abs() as usize] += 1;
+    }
+
+    for _ in 0..in_flight[0] {
+        assert_eq!(partitions.admit("0", Some(0), None), None);
+        partitions.on_delivered("0", 0);
+    }
+    let route = partitions.admit("0", Some(0), None).unwrap();
+    assert!(route.client != former && route.is_first);
+    assert_eq!(partitions.admit("0", Some(0), None), None);
 }
 
 #[test]

@@ -81,11 +81,15 @@ pub(in crate::sink::kafka) fn open(
     let Ok(metadata) = metadata else {
         return Ok(Vec::new());
     };
+    let brokers = metadata.brokers().len();
+    shared.broker_count.store(brokers, Ordering::Relaxed);
+    let demand = demand.with_brokers(brokers);
+
     let leaders = find_leaders(&metadata, &shared.partitions).unwrap_or_default();
     let missing = |it: &Leader| demand.missing_clients(it.partitions, it.busy_partitions);
     let count = leaders.iter().map(missing).max().unwrap_or_default();
 
-    let threads = u32::try_from(metadata.brokers().len() + OWN_THREADS).unwrap_or(u32::MAX);
+    let threads = u32::try_from(brokers + OWN_THREADS).unwrap_or(u32::MAX);
     let acquire = |_| THREADS.try_acquire_many(threads).ok();
     let mut permits = Vec::from_iter((0..count + SPARE_CLIENTS).map_while(acquire));
     if permits.len() <= SPARE_CLIENTS {

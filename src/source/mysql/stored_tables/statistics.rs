@@ -10,6 +10,7 @@ use crate::source::changes::Deletions;
 use crate::source::mysql::connection::{Connection, literal, quote_table};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::queue::show_create;
+use crate::source::table::directory::TableActivity;
 
 type Result<T> = std::result::Result<T, MySqlError>;
 
@@ -28,6 +29,8 @@ struct CatalogEntry {
     has_had_rows: bool,
     /// Whether the estimated number of rows is 0.
     looks_empty: bool,
+    /// The next automatic number or, without such a column, the time of the last write.
+    insert_mark: u64,
 }
 
 /// A table's entry in [`ROW_COUNTERS`].
@@ -45,6 +48,17 @@ pub(super) async fn read_size(connection: &Connection, table: &TableName) -> Res
 pub(crate) async fn looks_emptied(connection: &Connection, table: &TableName) -> Result<bool> {
     let entry = CatalogEntry::read(connection, table).await?;
     Ok(entry.has_had_rows && entry.looks_empty)
+}
+
+pub(super) async fn read_activity(
+    connection: &Connection,
+    table: &TableName,
+) -> Result<TableActivity> {
+    let entry = CatalogEntry::read(connection, table).await?;
+    Ok(TableActivity {
+        has_had_rows: entry.has_had_rows || !entry.looks_empty,
+        insert_mark: entry.insert_mark,
+    })
 }
 
 pub(super) async fn read_deletions(
@@ -108,7 +122,8 @@ impl CatalogEntry {
         // By default, MySQL answers with statistics that are up to a day old.
         let sql = format!(
             "SET SESSION autocommit = 1 /*!80003 , information_schema_stats_expiry = 0 */; \
-             SELECT data_length, UNIX_TIMESTAMP(create_time), auto_increment > 1 OR update_time IS NOT NULL, table_rows \
+             SELECT data_length, UNIX_TIMESTAMP(create_time), auto_increment > 1 OR update_time IS NOT NULL, table_rows, \
+             COALESCE(auto_increment, UNIX_TIMESTAMP(update_time)) \
              FROM information_schema.tables WHERE table_schema = {} AND table_name = {}",
             literal(&table.schema),
             literal(&table.name)
@@ -122,6 +137,7 @@ impl CatalogEntry {
             created: row.parse(1),
             has_had_rows: row.text(2) == Some("1"),
             looks_empty: row.text(3) == Some("0"),
+            insert_mark: row.parse(4).unwrap_or_default(),
         })
     }
 }

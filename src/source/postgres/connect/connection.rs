@@ -13,9 +13,11 @@ use postgres_protocol::message::frontend;
 use tokio::io::AsyncWriteExt;
 use tokio_postgres::error::DbError;
 
-use crate::source::postgres::SourceError;
 use crate::source::postgres::connect::frame::{BackendFrame, Inbound};
 use crate::source::postgres::connect::socket::{Duplex, write_all};
+use crate::source::postgres::connect::watchdog::Watchdog;
+use crate::source::postgres::connect::watched_socket::WatchedSocket;
+use crate::source::postgres::{Server, SourceError, SourceOptions};
 
 /// A connection that exchanges messages with a server (PostgreSQL documentation, "Frontend/Backend
 /// Protocol"). [`crate::source::postgres::connect::login::open`] returns an authenticated one.
@@ -31,6 +33,8 @@ pub(crate) struct Connection {
     in_recovery: bool,
     /// The backend process id for cancel requests, as reported at startup.
     backend_pid: Option<i32>,
+    /// `None` during the login, which has a timeout.
+    watchdog: Option<Watchdog>,
 }
 
 impl Connection {
@@ -43,7 +47,19 @@ impl Connection {
             server_version: String::new(),
             in_recovery: false,
             backend_pid: None,
+            watchdog: None,
         }
+    }
+
+    /// Puts the authenticated session under a new watchdog, which is also returned.
+    pub(crate) fn watched(mut self, options: &SourceOptions, server: &Server) -> (Self, Watchdog) {
+        let watchdog = Watchdog::new(options, server, self.backend_pid);
+        self.io = Box::new(WatchedSocket {
+            io: self.io,
+            watchdog: watchdog.clone(),
+        });
+        self.watchdog = Some(watchdog.clone());
+        (self, watchdog)
     }
 
     /// Returns the server's major version, or 0 if it is missing or cannot be parsed.
@@ -63,6 +79,26 @@ impl Connection {
     /// Returns the backend process id reported at startup.
     pub(crate) fn backend_pid(&self) -> Option<i32> {
         self.backend_pid
+    }
+
+    /// Returns the real backend process id. A pooler reports another at startup.
+    ///
+    /// # Errors
+    /// Fails if the server reports an error or the connection is lost.
+    pub(crate) async fn query_backend_pid(&mut self) -> Result<i32, SourceError> {
+        const OPERATION: &str = "querying the backend process id";
+        let sql = "SELECT pg_catalog.pg_backend_pid()";
+        let row = self.query_row(OPERATION, sql).await?;
+        let pid = row.into_iter().flatten().find_map(|text| text.parse().ok());
+        let pid = pid.ok_or_else(|| SourceError::Protocol {
+            doing: OPERATION,
+            what: "no process id was returned".to_owned(),
+        })?;
+
+        if let Some(watchdog) = &self.watchdog {
+            watchdog.confirm_pid(pid);
+        }
+        Ok(pid)
     }
 
     /// Returns the underlying stream and any unprocessed input.
@@ -142,10 +178,16 @@ impl Connection {
         self.flush(operation).await?;
         loop {
             match self.receive(operation).await? {
-                BackendFrame::CopyBoth => return Ok((self.io, self.inbound, self.server)),
+                BackendFrame::CopyBoth => break,
                 BackendFrame::Message(message) => check_error_response(operation, &message)?,
             }
         }
+
+        // From now on, both sides go by `wal_sender_timeout`.
+        if let Some(watchdog) = &self.watchdog {
+            watchdog.release();
+        }
+        Ok((self.io, self.inbound, self.server))
     }
 
     /// Reads messages until the server is ready for a query.
@@ -202,7 +244,13 @@ impl Connection {
             if let Some(frame) = self.inbound.take().map_err(io_error)? {
                 return Ok(frame);
             }
-            self.inbound.fill(&mut *self.io).await.map_err(io_error)?;
+
+            let read = self.inbound.fill(&mut *self.io);
+            let outcome = match &self.watchdog {
+                Some(watchdog) => watchdog.watch(read).await.flatten(),
+                None => read.await,
+            };
+            outcome.map_err(io_error)?;
         }
     }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use fallible_iterator::FallibleIterator;
+use openssl::x509::X509;
 use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
 use secrecy::{ExposeSecret, SecretString};
@@ -61,7 +62,7 @@ pub(crate) async fn open(
         let attempt = |tls_policy| attempt(options, server, kind, tls_policy, &tls);
         let (first_policy, fallback_policy) = options.tls.mode.tls_policies();
         match (attempt(first_policy).await, fallback_policy) {
-            (Err(error), Some(fallback_policy)) if is_encryption_mismatch(&error) => {
+            (Err(error), Some(fallback_policy)) if error.is_encryption_mismatch() => {
                 attempt(fallback_policy).await
             }
             (outcome, _) => outcome,
@@ -117,10 +118,12 @@ pub(in crate::source::postgres) async fn wait_for_shutdown(
     }
 }
 
-/// Returns whether retrying with the opposite encryption setting could succeed: either TLS failed,
-/// or no pg_hba.conf entry matches this connection type.
-fn is_encryption_mismatch(error: &SourceError) -> bool {
-    matches!(error, SourceError::Tls(_)) || error.sqlstate() == Some("28000")
+impl SourceError {
+    /// Returns whether retrying with another encryption setting could succeed: either TLS failed,
+    /// or no pg_hba.conf entry matches this connection type.
+    pub(crate) fn is_encryption_mismatch(&self) -> bool {
+        matches!(self, Self::Tls(_)) || self.sqlstate() == Some("28000")
+    }
 }
 
 async fn attempt(
@@ -156,7 +159,10 @@ async fn attempt(
 /// A startup handshake in progress (PostgreSQL documentation, "Message Flow", "Start-up").
 struct Handshake<'o> {
     options: &'o SourceOptions,
+    server: &'o Server,
     is_encrypted: bool,
+    /// The certificates that the server presented.
+    chain: Vec<X509>,
     binding: Option<postgres_protocol::authentication::sasl::ChannelBinding>,
     connection: Connection,
 }
@@ -164,14 +170,16 @@ struct Handshake<'o> {
 impl<'o> Handshake<'o> {
     async fn begin(
         options: &'o SourceOptions,
-        server: &Server,
+        server: &'o Server,
         tls_policy: TlsPolicy,
         tls: &Tls<'_>,
     ) -> Result<Self, SourceError> {
         let socket = Socket::open(server, options.tcp_keepalive, tls_policy, tls).await?;
         Ok(Self {
             options,
+            server,
             is_encrypted: socket.is_encrypted,
+            chain: socket.chain,
             binding: socket.binding,
             connection: Connection::new(socket.io, Inbound::default(), server.to_string()),
         })
@@ -242,13 +250,14 @@ impl<'o> Handshake<'o> {
                     self.send_password(hash.expose_secret()).await?;
                 }
                 (Message::AuthenticationCleartextPassword, None) if self.is_encrypted => {
+                    self.require_proof()?;
                     let password = self.password().await?;
                     self.send_password(password.expose_secret()).await?;
                 }
                 (Message::AuthenticationCleartextPassword, None) => {
                     return Err(SourceError::Login(
                         "the server requested a cleartext password on an unencrypted connection, so the password \
-                         was not sent; set database.sslmode=require, or use the scram-sha-256 method in the \
+                         was not sent; set database.sslmode=verify-full, or use the scram-sha-256 method in the \
                          server's pg_hba.conf".to_owned(),
                     ));
                 }
@@ -265,6 +274,22 @@ impl<'o> Handshake<'o> {
             ))
         })?;
         password.read().await
+    }
+
+    /// Fails unless the server may get a secret with which an impostor could log in.
+    fn require_proof(&self) -> Result<(), SourceError> {
+        let server = self.server;
+        if !tls::needs_proof_for_secret(&self.options.tls, server.address.ip()) {
+            return Ok(());
+        }
+
+        tls::verify_with_system_roots(&self.chain, &server.name).map_err(|reason| {
+            SourceError::Login(format!(
+                "the server at {server} asks for the password or token in cleartext, which was not sent \
+                 because the server is not verified: {reason}. If the network is trusted, set \
+                 database.sslmode=require instead"
+            ))
+        })
     }
 
     async fn send_password(&mut self, password: &str) -> Result<(), SourceError> {

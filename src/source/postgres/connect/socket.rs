@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
+use openssl::x509::{X509, X509Ref};
 use postgres_protocol::authentication::sasl::ChannelBinding;
 use postgres_protocol::message::frontend;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
@@ -46,6 +47,8 @@ impl Duplex for tokio::io::DuplexStream {
 pub(crate) struct Socket {
     pub(crate) io: Box<dyn Duplex>,
     pub(crate) is_encrypted: bool,
+    /// The certificates that the server presented, its own first.
+    pub(crate) chain: Vec<X509>,
     /// SCRAM channel binding data, if the connection is encrypted.
     pub(crate) binding: Option<ChannelBinding>,
 }
@@ -117,9 +120,12 @@ impl Socket {
         let stream = tls.connect(server, socket).await?;
         let certificate = stream.ssl().peer_certificate();
         let binding = certificate.and_then(|certificate| channel_binding(&certificate));
+        let chain = stream.ssl().peer_cert_chain().into_iter().flatten();
+        let chain = chain.map(X509Ref::to_owned).collect();
         Ok(Self {
             io: Box::new(stream),
             is_encrypted: true,
+            chain,
             binding,
         })
     }
@@ -128,6 +134,7 @@ impl Socket {
         Self {
             io: Box::new(socket),
             is_encrypted: false,
+            chain: Vec::new(),
             binding: None,
         }
     }

@@ -1,6 +1,6 @@
 //! TLS for database connections, implemented with OpenSSL.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
@@ -10,9 +10,10 @@ use openssl::nid::Nid;
 use openssl::ssl::{
     ErrorCode, Ssl, SslContext, SslContextBuilder, SslMethod, SslVerifyMode, SslVersion,
 };
+use openssl::stack::Stack;
 use openssl::x509::store::{X509Store, X509StoreBuilder};
 use openssl::x509::verify::X509VerifyFlags;
-use openssl::x509::{X509, X509Ref};
+use openssl::x509::{X509, X509PurposeId, X509Ref, X509StoreContext};
 use postgres_protocol::authentication::sasl::ChannelBinding;
 use tokio::io::BufReader;
 use tokio::net::TcpStream;
@@ -134,6 +135,41 @@ fn should_verify_ca(options: &TlsOptions) -> bool {
     }
 }
 
+/// Returns whether a server must prove its identity before it gets a token or a cleartext password,
+/// although the mode has not verified it. An impostor could log in with either.
+pub(crate) fn needs_proof_for_secret(options: &TlsOptions, address: IpAddr) -> bool {
+    let address = address.to_canonical();
+    let is_local = address == Ipv4Addr::LOCALHOST || address == Ipv6Addr::LOCALHOST;
+    !options.is_mode_explicit && !should_verify_ca(options) && !is_local
+}
+
+/// Verifies the certificates of a completed handshake against the system's CAs, as `verify-full`
+/// would have.
+///
+/// # Errors
+/// Returns the reason why the server is not verified.
+pub(crate) fn verify_with_system_roots(chain: &[X509], host: &str) -> Result<(), String> {
+    let Some(certificate) = chain.first() else {
+        return Err("the connection is not encrypted".to_owned());
+    };
+
+    let find_fault = || -> Result<Option<CertificateError>, ErrorStack> {
+        let trust_store = build_trust_store(crate::tls::system_roots())?;
+        let mut presented = Stack::<X509>::new()?;
+        for certificate in chain {
+            presented.push(certificate.clone())?;
+        }
+        X509StoreContext::new()?.init(&trust_store, certificate, &presented, |context| {
+            let is_valid = context.verify_cert()?;
+            Ok((!is_valid).then(|| CertificateError::from_context(context)))
+        })
+    };
+    match find_fault().map_err(|error| format_reasons(&error))? {
+        Some(fault) => Err(fault.describe(&Authorities::System)),
+        None => server_certificate::verify_hostname(certificate, host),
+    }
+}
+
 fn setup_error(error: ErrorStack) -> SourceError {
     SourceError::Tls(format!("could not set up TLS: {error}"))
 }
@@ -176,6 +212,7 @@ fn build_trust_store(authorities: Vec<X509>) -> Result<X509Store, ErrorStack> {
         builder.add_cert(certificate)?;
     }
     builder.set_flags(X509VerifyFlags::PARTIAL_CHAIN)?;
+    builder.set_purpose(X509PurposeId::SSL_SERVER)?;
     Ok(builder.build())
 }
 
@@ -241,5 +278,33 @@ pub(crate) fn format_reasons(error: &ErrorStack) -> String {
     match reasons.as_slice() {
         [] => error.to_string(),
         reasons => reasons.join(", "),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unverified_remote_server_without_a_mode_needs_proof() {
+        for (mode, is_mode_explicit, address, expected) in [
+            (SslMode::Prefer, false, "192.0.2.1", true),
+            (SslMode::Require, false, "2001:db8::1", true),
+            (SslMode::VerifyCa, false, "192.0.2.1", false),
+            (SslMode::Prefer, true, "192.0.2.1", false),
+            (SslMode::Require, true, "192.0.2.1", false),
+            (SslMode::Prefer, false, "127.0.0.1", false),
+            (SslMode::Prefer, false, "::1", false),
+            (SslMode::Prefer, false, "::ffff:127.0.0.1", false),
+        ] {
+            let options = TlsOptions {
+                mode,
+                is_mode_explicit,
+                authorities: Authorities::System,
+                client: None,
+            };
+            let needs_proof = needs_proof_for_secret(&options, address.parse().unwrap());
+            assert_eq!(needs_proof, expected, "{options:?} {address}");
+        }
     }
 }

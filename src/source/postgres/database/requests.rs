@@ -1,9 +1,9 @@
 //! The helpers that run statements in an ordinary SQL session.
 
-use std::future::ready;
 use std::io;
+use std::task::{Poll, ready};
 
-use futures_util::stream::BoxStream;
+use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Row, SimpleQueryMessage, SimpleQueryRow};
@@ -73,12 +73,38 @@ impl Database {
         let messages = self.client.simple_query_raw(&sql).await;
         let rows = messages.map_err(&to_error)?.try_filter_map(move |message| {
             let _held_until_drop = &turn;
-            ready(Ok(match message {
+            std::future::ready(Ok(match message {
                 SimpleQueryMessage::Row(row) => Some(row),
                 _ => None,
             }))
         });
-        Ok(rows.map_err(to_error).boxed())
+        Ok(self.watch_rows(operation, rows.map_err(to_error).boxed()))
+    }
+
+    /// Applies the watchdog to each wait for a row. A row that has arrived costs nothing.
+    fn watch_rows(&self, operation: &'static str, mut rows: TextRows) -> TextRows {
+        let watchdog = self.watchdog.clone();
+        let session = self.session.abort_handle();
+        let server = self.server.clone();
+        let mut silence = None;
+
+        let watched_rows = stream::poll_fn(move |context| {
+            if let Poll::Ready(row) = rows.poll_next_unpin(context) {
+                silence = None;
+                return Poll::Ready(row);
+            }
+
+            let wait = silence.get_or_insert_with(|| watchdog.wait_for_silence());
+            let source = ready!(wait.poll_unpin(context));
+            silence = None;
+            session.abort();
+            Poll::Ready(Some(Err(SourceError::Io {
+                server: server.to_string(),
+                doing: operation,
+                source,
+            })))
+        });
+        watched_rows.boxed()
     }
 
     /// Runs a statement and returns the number of affected rows.
@@ -173,9 +199,10 @@ impl Database {
         request: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> impl Future<Output = Result<T, SourceError>> {
         // Boxed before the future is built, which would otherwise enlarge those of all callers.
-        let request = Box::pin(request);
+        let request = Box::pin(self.watchdog.watch(request));
         async move {
             let result = self.with_timeout(operation, request).await?;
+            let result = result.map_err(|silence| self.give_up(operation, silence))?;
             result.map_err(|error| SourceError::from_client(operation, &self.server, error))
         }
     }
@@ -191,13 +218,18 @@ impl Database {
             return Ok(work.await);
         };
         tokio::time::timeout(limit, work).await.map_err(|_| {
-            self.session.abort();
             let message = format!("no response within {} s", limit.as_secs());
-            SourceError::Io {
-                server: self.server.to_string(),
-                doing: operation,
-                source: io::Error::new(io::ErrorKind::TimedOut, message),
-            }
+            self.give_up(operation, io::Error::new(io::ErrorKind::TimedOut, message))
         })
+    }
+
+    /// Closes a silent connection, and returns the error of its request.
+    fn give_up(&self, operation: &'static str, source: io::Error) -> SourceError {
+        self.session.abort();
+        SourceError::Io {
+            server: self.server.to_string(),
+            doing: operation,
+            source,
+        }
     }
 }

@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio_postgres::NoTls;
 use tokio_postgres::types::ToSql;
 
-use super::{Database, Server};
+use super::{Database, Server, SourceOptions, Watchdog};
 use crate::source::poll::snapshots::record;
 
 const SERVER_NAME: &str = "a recording server";
@@ -85,13 +85,19 @@ impl Database {
         config.user("outboxd");
         config.ssl_mode(tokio_postgres::config::SslMode::Disable);
         let (client, connection) = config.connect_raw(stream, NoTls).await.unwrap();
+        let server = Server {
+            name: SERVER_NAME.to_owned(),
+            address: ([0, 0, 0, 0], 0).into(),
+        };
+        let watchdog = Watchdog::new(&SourceOptions::example(), &server, None);
+        watchdog.release();
         Self {
             sent_times: Default::default(),
-            client,
-            server: Server {
-                name: SERVER_NAME.to_owned(),
-                address: ([0, 0, 0, 0], 0).into(),
-            },
+            client: Arc::new(client),
+            server,
+            watchdog,
+            last_recovery: Default::default(),
+            _on_drop: tokio::sync::oneshot::channel().0,
             notified: Arc::default(),
             has_skipped_publication: Arc::default(),
             shared: None,

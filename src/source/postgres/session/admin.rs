@@ -7,12 +7,16 @@ use postgres_protocol::password::scram_sha_256;
 use secrecy::{ExposeSecret, SecretString};
 use tokio_postgres::config::Host;
 
-use crate::source::postgres::{Password, ServerList, SourceError, SourceOptions};
+use crate::source::postgres::{
+    Authorities, ClientCertificate, Password, ServerList, SourceError, SourceOptions, SslMode,
+    TlsOptions,
+};
+use crate::tls::{TlsRequest, UnsupportedTls};
 
 impl SourceOptions {
     /// Returns options for connecting to the same database as another role. `url` has the form
     /// `postgres://user:password@host:port`, and only the user is required. `password` is used if
-    /// the URL has none. The TLS settings are unchanged.
+    /// the URL has none. The URL and libpq's variables can add to the connector's TLS settings.
     ///
     /// # Errors
     /// Fails if the URL is invalid or specifies a different database.
@@ -21,8 +25,14 @@ impl SourceOptions {
         url: &str,
         password: Option<SecretString>,
     ) -> Result<Self, SourceError> {
+        let (url, tls) = split_tls_request(url).map_err(|error| {
+            SourceError::Unusable(format!("--as: {error}; correct or remove it"))
+        })?;
+
         // Discard the parse error: it could quote the URL, which contains a password.
-        let config = tokio_postgres::Config::from_str(url).ok();
+        let config = tokio_postgres::Config::from_str(&url).ok();
+        // The library also parses `key=value` pairs, whose TLS settings would be lost.
+        let config = config.filter(|_| url.starts_with("postgres"));
         let Some((config, user)) = config
             .as_ref()
             .and_then(|config| Some((config, config.get_user()?)))
@@ -40,6 +50,7 @@ impl SourceOptions {
         let mut options = self.clone();
         options.user = user.to_owned();
         options.renewal = None;
+        options.tls.strengthen(&tls)?;
         options.password = config
             .get_password()
             .map(|password| SecretString::from(String::from_utf8_lossy(password).into_owned()))
@@ -52,6 +63,56 @@ impl SourceOptions {
         }
         Ok(options)
     }
+}
+
+impl TlsOptions {
+    /// Applies a request, except where it asks for less protection.
+    fn strengthen(&mut self, request: &TlsRequest) -> Result<(), SourceError> {
+        if let Some(mode) = request.mode() {
+            self.mode = self.mode.max(SslMode::from_mode(mode));
+        }
+        self.is_mode_explicit |= request.has_explicit_mode();
+
+        match request.authority.as_deref() {
+            None => {}
+            Some("system") => {
+                self.authorities = Authorities::System;
+                self.mode = SslMode::VerifyFull;
+            }
+            Some(path) => self.authorities = Authorities::File(path.into()),
+        }
+        // Anyone can get a certificate from a public CA, so the host name must be verified.
+        if self.mode == SslMode::VerifyCa && self.authorities == Authorities::System {
+            self.mode = SslMode::VerifyFull;
+        }
+
+        match (&request.certificate, &request.key) {
+            (None, None) => {}
+            (Some(certificate), Some(key)) => {
+                self.client = Some(ClientCertificate {
+                    certificate: certificate.into(),
+                    key: key.into(),
+                });
+            }
+            _ => {
+                let message = "--as needs both sslcert and sslkey for a client certificate";
+                return Err(SourceError::Unusable(message.to_owned()));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the URL without its TLS parameters, and what they and libpq's variables ask for.
+fn split_tls_request(url: &str) -> Result<(String, TlsRequest), UnsupportedTls> {
+    // A password can contain a question mark.
+    let (login, location) = url.split_at(url.find('@').unwrap_or(0));
+    let (address, query) = location.split_once('?').unwrap_or((location, ""));
+
+    let (request, others) = TlsRequest::from_query(query)?;
+    let request = request.with_postgres_variables(|name| std::env::var(name).ok())?;
+    let separator = if others.is_empty() { "" } else { "?" };
+    Ok((format!("{login}{address}{separator}{others}"), request))
 }
 
 /// Returns the password's SCRAM verifier as an SQL literal. This keeps the cleartext password out

@@ -34,8 +34,10 @@ pub use table::OtherTable;
 use crate::model::TableName;
 use crate::source::advisory::Advisory;
 use crate::source::poll::Mapped;
-use crate::source::postgres::connect::login::{self, SessionKind};
-use crate::source::postgres::{Database, Server, SourceError, SourceOptions, UnmatchedEntry};
+use crate::source::postgres::stream::identify_system;
+use crate::source::postgres::{
+    Database, ReplicationStream, Server, SourceError, SourceOptions, UnmatchedEntry,
+};
 use crate::source::table::{CapturedTable, OutboxFacts};
 
 /// The `application_name` of every outboxd session.
@@ -207,8 +209,8 @@ impl Database {
     }
 }
 
-/// Opens and closes a replication connection. Only an actual attempt shows whether `pg_hba.conf`, a
-/// pooler or the walsender limit prevents it.
+/// Sets up and closes a replication connection. Only an actual attempt shows whether `pg_hba.conf`, a
+/// pooler, the walsender limit or a refused statement prevents it.
 ///
 /// # Errors
 /// Returns the connection error.
@@ -216,7 +218,6 @@ pub async fn try_replication_login(
     options: &SourceOptions,
     server: &Server,
 ) -> Result<(), SourceError> {
-    login::open(options, server, SessionKind::Replication)
-        .await
-        .map(drop)
+    let mut connection = ReplicationStream::open_session(options, server, None).await?;
+    identify_system(&mut connection).await.map(drop)
 }

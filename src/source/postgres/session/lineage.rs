@@ -13,7 +13,6 @@ mod history;
 use std::collections::BTreeMap;
 
 use heuristics::OutboxCandidate;
-use history::NameHistory;
 pub(crate) use history::TableHistories;
 
 use crate::model::{Relation, RelationId, TableKind, TableName, TableSelection};
@@ -153,31 +152,5 @@ impl KnownOutboxes {
         let former_outbox =
             former_outbox.map_err(|error| SourceError::table_match_failed(name, &error))?;
         Ok(former_outbox.map_or(Lineage::ByName, Lineage::Ambiguous))
-    }
-
-    /// Classifies a table known only by OID, using its current name and columns. A dropped table
-    /// has neither.
-    pub(super) fn resolve_by_id(
-        &mut self,
-        id: RelationId,
-        selection: &TableSelection,
-        histories: &TableHistories,
-    ) -> Result<Lineage, SourceError> {
-        let has_columns = |table: &&NameHistory| {
-            self.resembles_outbox(selection, |name| {
-                table.columns.iter().any(|column| column == name)
-            })
-        };
-        let Some(NameHistory { name, .. }) = histories.tables.get(&id).filter(has_columns) else {
-            return Ok(Lineage::ByName);
-        };
-        let match_error = |error| SourceError::table_match_failed(name, &error);
-        if selection.includes(name).map_err(match_error)? {
-            Ok(Lineage::Outbox(name.clone()))
-        } else if selection.covers(name).map_err(match_error)? {
-            Ok(Lineage::ByName)
-        } else {
-            self.resolve((id, name), selection, histories)
-        }
     }
 }

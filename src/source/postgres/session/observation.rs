@@ -24,6 +24,8 @@ pub(crate) struct Observation {
     pub(crate) time: i64,
     /// The position at which the server finished recovery, if it was promoted or had crashed.
     pub(crate) recovery_end: Option<Lsn>,
+    /// Whether the server refuses to tell that, as Aurora may. It can then have crashed at any time.
+    pub(crate) is_recovery_unknown: bool,
     /// The ancestors of the server's timeline, if the caller has looked them up.
     pub(crate) timelines: Vec<TimelineSwitch>,
     /// The time at which the server was last started, if the server tells it.
@@ -42,11 +44,20 @@ impl Observation {
         };
 
         // A crash or a failover resets the statistics. Only an owner is then sure to have left a trace.
-        let may_have_lost_reads = slot.is_synced || self.recovery_end >= Some(slot.confirmed);
+        let may_have_lost_reads =
+            slot.is_synced || self.is_recovery_unknown || self.recovery_end >= Some(slot.confirmed);
         let mut publication = self.publication.iter();
         let would_be_recorded = publication.all(|publication| publication.may_alter);
         self.reads.transactions == 0 && (would_be_recorded || !may_have_lost_reads)
     }
+}
+
+/// The recovery with which the server's current run began.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::source::postgres) enum LastRecovery {
+    None,
+    EndedAt(Lsn),
+    Unknown,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -150,7 +161,6 @@ SELECT pg_catalog.pg_snapshot_xmin(snapshot)::text::bigint,
        pg_catalog.pg_snapshot_xmax(snapshot)::text::bigint + {snapshot_age},
        pg_catalog.pg_current_wal_insert_lsn(),
        (extract(epoch FROM now()) * 1000)::bigint,
-       pg_catalog.pg_last_wal_replay_lsn(),
        s.confirmed_flush_lsn, s.catalog_xmin::text::bigint, coalesce(to_jsonb(s) ->> 'synced' = 'true', false),
        s.active_pid, (SELECT application_name FROM pg_catalog.pg_stat_activity WHERE pid = s.active_pid),
        reads.read, reads.system::text,
@@ -196,6 +206,28 @@ impl Database {
         Ok(self.query_one(operation, sql, &[]).await?.get(0))
     }
 
+    /// Returns the position at which the server finished recovery, if it was promoted or had crashed.
+    pub(crate) async fn recovery_end(&self) -> Result<Option<Lsn>, SourceError> {
+        let sql = "SELECT pg_catalog.pg_last_wal_replay_lsn()";
+        let operation = "reading the end of the server's recovery";
+        let lsn: Option<PgLsn> = self.query_one(operation, sql, &[]).await?.get(0);
+        Ok(lsn.map(|lsn| Lsn::new(lsn.into())))
+    }
+
+    /// Asks only once, because no session outlives a recovery, and the server logs each refusal.
+    async fn last_recovery(&self) -> Result<LastRecovery, SourceError> {
+        if let Some(recovery) = self.last_recovery.get() {
+            return Ok(*recovery);
+        }
+
+        let recovery = match self.recovery_end().await.unless_refused()? {
+            Some(Some(end)) => LastRecovery::EndedAt(end),
+            Some(None) => LastRecovery::None,
+            None => LastRecovery::Unknown,
+        };
+        Ok(*self.last_recovery.get_or_init(|| recovery))
+    }
+
     /// Observes the slot, the publication and these outbox tables. This locks none of the tables.
     pub(crate) async fn observe(
         &self,
@@ -230,33 +262,44 @@ impl Database {
             lsn.map(|lsn| Lsn::new(lsn.into()))
         };
         // Delivery must not depend on this statement. Without its result, any start may be a restore.
-        let started_at = match row.get(14) {
+        let started_at = match row.get(13) {
             true => self.start_time().await.unless_refused()?,
             false => None,
         };
+        let recovery = self.last_recovery().await?;
+
         // Truncation yields the 32-bit id.
         let xid = |number: i64| Xid(number as u32);
-        let application: Option<&str> = row.get(9);
-        let publication: Option<&str> = row.get(12);
-        let activity: TableActivity = serde_json::from_str(row.get(13)).map_err(invalid)?;
+        let application: Option<&str> = row.get(8);
+        let publication: Option<&str> = row.get(11);
+        let mut activity: TableActivity = serde_json::from_str(row.get(12)).map_err(invalid)?;
+        // A server that does not say when its statistics were reset may have done so at its start.
+        if activity.since == 0 {
+            activity.since = started_at.map_or(0, |millis| millis / 1000);
+        }
+
         Ok(Observation {
             oldest_running: xid(row.get(0)),
             next_xid: xid(row.get(1)),
             log_end: lsn(2).unwrap_or_default(),
             time: row.get(3),
-            recovery_end: lsn(4),
+            recovery_end: match recovery {
+                LastRecovery::EndedAt(end) => Some(end),
+                LastRecovery::None | LastRecovery::Unknown => None,
+            },
+            is_recovery_unknown: recovery == LastRecovery::Unknown,
             timelines: Vec::new(),
             started_at,
-            slot: lsn(5).map(|confirmed| ObservedSlot {
+            slot: lsn(4).map(|confirmed| ObservedSlot {
                 confirmed,
-                catalog_xmin: row.get::<_, Option<i64>>(6).map(xid),
-                is_synced: row.get(7),
-                holder: row.get(8),
+                catalog_xmin: row.get::<_, Option<i64>>(5).map(xid),
+                is_synced: row.get(6),
+                holder: row.get(7),
                 is_held_by_relay: application.is_some_and(is_relay),
             }),
             reads: SlotReads {
-                transactions: row.get::<_, i64>(10).unsigned_abs(),
-                system: row.get(11),
+                transactions: row.get::<_, i64>(9).unsigned_abs(),
+                system: row.get(10),
                 since: activity.since,
             },
             publication: publication

@@ -2,41 +2,45 @@
 
 pub(super) mod composite;
 mod deletions;
+mod liveness;
 mod newest;
 mod range;
 pub(in crate::source::postgres) mod series;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::TryStreamExt;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
-use tokio::sync::Mutex;
+use tokio::task::JoinSet;
 
 use super::pages::PageSummary;
 use super::row_order::order_by_clause;
 use crate::model::{Column, ColumnType, TypeOid, Xid, canonical_uuid};
 use crate::source::DatabaseError;
 use crate::source::postgres::database::TextRows;
-use crate::source::postgres::settings::{NO_TIMEOUTS, TEXT_FORMAT};
+use crate::source::postgres::settings::{NO_TIMEOUTS, SILENCE_LIMITS, TEXT_FORMAT};
 use crate::source::postgres::{Database, SourceError};
 use crate::source::table::{
     DeliveredRows, FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table, TableReader,
 };
+use liveness::{ReaderState, keep_alive, read_ahead};
 use series::Series;
 
 const CURSOR: &str = "outboxd_rows";
 const OPERATION: &str = "reading the outbox table's rows";
 /// A result stays unread while the broker is slow. With `tcp_user_timeout`, the server would take
-/// that for a lost client.
+/// that for a lost client. Only a transaction that may hold locks has [limits](liveness).
 const MODE: &str = "ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL tcp_user_timeout = 0";
 
 /// A reader for stored outbox rows. It returns them in the stream's format, from one consistent
 /// snapshot.
 pub struct RowReader {
     session: Database,
-    /// A `FETCH` that is ahead, or the rest of one that exceeded the byte limit. The server waits until it is read.
-    unread_rows: Mutex<Option<TextRows>>,
+    state: Arc<ReaderState>,
+    /// The task that keeps the session alive. It ends when this is dropped.
+    _keep_alive: JoinSet<()>,
     has_open_scan: AtomicBool,
     /// Whether the transaction has ended, so that a pooler can use the backend for other clients.
     is_suspended: AtomicBool,
@@ -65,10 +69,21 @@ impl RowReader {
         if let Some(snapshot) = snapshot {
             mode += &format!("; SET TRANSACTION SNAPSHOT {}", escape_literal(snapshot));
         }
+
+        // A pooler's connection to the server says nothing about ours.
+        let state = Arc::new(ReaderState::default());
+        let mut task = JoinSet::new();
+        if !session.has_shared_backend() {
+            mode += &format!("; {SILENCE_LIMITS}");
+            state.has_limits.store(true, Ordering::Relaxed);
+            task.spawn(keep_alive(Arc::clone(&session.client), Arc::clone(&state)));
+        }
+
         session.begin("starting to read rows", Some(&mode)).await?;
         Ok(Self {
             session,
-            unread_rows: Mutex::default(),
+            state,
+            _keep_alive: task,
             has_open_scan: AtomicBool::new(false),
             is_suspended: AtomicBool::new(false),
             cursor: CURSOR.to_owned().into(),
@@ -79,15 +94,25 @@ impl RowReader {
     /// Returns the session for a statement other than `FETCH`. Unread rows would block that
     /// statement, so they are buffered; outboxd itself runs none between the batches of a scan.
     async fn idle_session(&self) -> Result<&Database, SourceError> {
-        let mut unread_rows = self.unread_rows.lock().await;
+        let mut unread_rows = self.state.unread_rows.lock().await;
         if let Some(rows) = unread_rows.take() {
-            let rows: Vec<_> = rows.collect().await;
-            *unread_rows = Some(stream::iter(rows).boxed());
+            *unread_rows = Some(read_ahead(rows, usize::MAX).await);
         }
+
         if self.is_suspended.swap(false, Ordering::Relaxed) {
             self.session.begin(OPERATION, Some(MODE)).await?;
+            self.on_transaction_end();
+        }
+        let can_be_limited = !self.session.has_shared_backend();
+        if can_be_limited && !self.state.has_limits.swap(true, Ordering::Relaxed) {
+            self.session.execute(OPERATION, SILENCE_LIMITS).await?;
         }
         Ok(&self.session)
+    }
+
+    /// Records that the locks have been released, and the limits with them.
+    fn on_transaction_end(&self) {
+        self.state.has_limits.store(false, Ordering::Relaxed);
     }
 
     /// Starts a read transaction on the current data.
@@ -206,7 +231,7 @@ impl RowReader {
     /// # Errors
     /// Fails if the connection is lost.
     pub async fn fetch(&self, fetch_size: &mut FetchSize) -> Result<Vec<StoredRow>, SourceError> {
-        let mut unread_rows = self.unread_rows.lock().await;
+        let mut unread_rows = self.state.unread_rows.lock().await;
         self.series().ensure_intact()?;
 
         let (mut batch, mut bytes) = (Vec::new(), 0);
@@ -248,7 +273,7 @@ impl RowReader {
     /// # Errors
     /// Fails if the connection is lost.
     pub async fn close(&self) -> Result<(), SourceError> {
-        *self.unread_rows.lock().await = None;
+        *self.state.unread_rows.lock().await = None;
         self.has_open_scan.store(false, Ordering::Relaxed);
         let close = format!("CLOSE {}", self.cursor.lock());
         self.session.execute(OPERATION, &close).await
@@ -268,9 +293,10 @@ impl RowReader {
             return session.commit(OPERATION).await;
         }
         // In a single request, so that a pooler leaves the session on the backend with the cursor.
-        session
-            .execute(OPERATION, &format!("COMMIT; BEGIN {MODE}"))
-            .await
+        let sql = format!("COMMIT; BEGIN {MODE}");
+        session.execute(OPERATION, &sql).await?;
+        self.on_transaction_end();
+        Ok(())
     }
 
     /// Ends the read transaction.
@@ -278,7 +304,8 @@ impl RowReader {
     /// # Errors
     /// Fails if the connection is lost.
     pub(crate) async fn end(&self) -> Result<(), SourceError> {
-        *self.unread_rows.lock().await = None;
+        *self.state.unread_rows.lock().await = None;
+        self.on_transaction_end();
         match self.series() {
             Series::None | Series::InTurn => self.session.commit(OPERATION).await,
             Series::Held | Series::RolledBack => Ok(()),

@@ -5,11 +5,9 @@ use postgres_protocol::escape::escape_literal;
 use crate::model::{Lsn, SlotName};
 use crate::source::advisory::QueryError;
 use crate::source::postgres::connect::connection::Connection;
-use crate::source::postgres::connect::login::{self, SessionKind};
 use crate::source::postgres::session::rows::RowReader;
 use crate::source::postgres::session::slot::DEAD_CLIENT_DETECTION;
-use crate::source::postgres::stream::session_settings;
-use crate::source::postgres::{Database, Server, SourceError, SourceOptions};
+use crate::source::postgres::{Database, ReplicationStream, Server, SourceError, SourceOptions};
 
 /// A replication connection that can own a temporary slot, which is dropped when it closes.
 pub struct SnapshotSession {
@@ -42,9 +40,7 @@ impl SnapshotSession {
     /// Fails if the connection cannot be established.
     pub async fn open(options: &SourceOptions, server: &Server) -> Result<Self, SourceError> {
         const OPERATION: &str = "setting up the session";
-        let mut connection = login::open(options, server, SessionKind::Replication).await?;
-        let settings = session_settings(connection.major_version(), None);
-        connection.execute(OPERATION, &settings).await?;
+        let mut connection = ReplicationStream::open_session(options, server, None).await?;
         for setting in DEAD_CLIENT_DETECTION {
             match connection.execute(OPERATION, setting).await {
                 // Otherwise the end of this response would be taken for the next one.
@@ -53,17 +49,10 @@ impl SnapshotSession {
             }
         }
         // Running a statement also activates the server's client connection checks.
-        let row = connection
-            .query_row(OPERATION, "SELECT pg_catalog.pg_backend_pid()")
-            .await?;
-        let backend = row.into_iter().flatten().next();
-        let backend = backend.and_then(|text| text.parse().ok());
+        let backend = connection.query_backend_pid().await?;
         Ok(Self {
             connection,
-            backend: backend.ok_or_else(|| SourceError::Protocol {
-                doing: OPERATION,
-                what: "no process id was returned".to_owned(),
-            })?,
+            backend,
         })
     }
 

@@ -19,7 +19,7 @@ async fn delete_is_granted_exactly_if_rows_are_deleted() {
         (&[POLL, ("outboxd.poll.keep.days", "forever")], false),
         (&[POLL, ("outboxd.poll.keep.days", "0")], true),
         (&[POLL, ("outboxd.poll.keep.days", "30")], true),
-        (&[POLL], true),
+        (&[POLL], false),
     ];
     for (settings, is_needed) in cases {
         setup.connector = base.clone();

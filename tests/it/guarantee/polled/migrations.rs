@@ -10,6 +10,25 @@ async fn insert_unsent(deployment: &Deployment, table: &str, id: usize, times: [
     deployment.source.execute(&sql).await;
 }
 
+pub async fn listed_name_is_misspelt(mut deployment: Deployment) {
+    const LIST: &str = "table.include.list";
+    deployment.source.grant(&mut deployment.relay.setup).await;
+    let list = deployment.relay.setup.connector[LIST].as_str().unwrap();
+    let misspelt = list.replace(SECOND, "invoces");
+    deployment.set(LIST, &misspelt);
+
+    deployment.write("a").await;
+    deployment.relay.spawn();
+    deployment.assert_arrived().await;
+
+    insert_unsent(&deployment, SECOND, 1000, ["", ""]).await;
+    let detail = deployment.wait_for_problem("table_unlisted").await;
+    assert!(detail.contains(SECOND), "{detail}");
+
+    let pending = deployment.source.count(SECOND, "processed_at IS NULL");
+    assert_eq!(pending.await, 1);
+}
+
 pub async fn mark_gets_a_default(mut deployment: Deployment) {
     deployment.set("outboxd.poll.keep.days", "7");
     deployment.write("a").await;

@@ -214,8 +214,7 @@ impl FaultTarget for Testbed {
                 self.brokers.disrupt_connections(mode).await
             }
             Fault::Connections(Endpoint::Database, mode) => {
-                // A start has no response timeout, and the proxy answers TCP keepalives. See
-                // `timeouts::restart_ends_a_start_that_a_silent_proxy_blocks`.
+                // A start can take a minute to notice a silence. `timeouts::silent_proxy` tests that.
                 if mode == Disruption::HalfOpen {
                     let sql =
                         "SELECT count(*) FROM pg_replication_slots WHERE slot_name = $1 AND active";

@@ -1,4 +1,4 @@
-//! A return to a real Debezium Server, whose offsets are in a file.
+//! A takeover from and a return to a real Debezium Server, whose offsets are in a file.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
 use crate::support::services::{
-    Services, dev_script_path, run_dev_script, scratch_dir, send_signal,
+    DedicatedPostgres, Services, dev_script_path, run_dev_script, scratch_dir, send_signal,
 };
 use crate::support::topic;
 
@@ -107,4 +107,33 @@ async fn teardown_keeps_the_slot_of_a_stopped_debezium_server() {
         let _server = Server::start(&file);
         wait_for_event(&database, &waiting.to_string()).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn table_is_not_resent_after_a_failover() {
+    run_dev_script("install", &["debezium-server"]);
+    let postgres = DedicatedPostgres::start();
+    let mut database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
+    let offsets = scratch_dir("server").join("offsets.dat");
+    let file = write_file(&database, &offsets);
+    let text = std::fs::read_to_string(&file).expect("read the file");
+    std::fs::write(&file, text.replace("mode=no_data", "mode=initial")).expect("write the file");
+    let mut setup = Setup::new(&database);
+    setup.file = Some(file.clone());
+    let first = database.insert_unchecked_event("CLM-1", "{}").await;
+    Server::start(&file).stop_after_event(&database).await;
+
+    postgres.fail_over_to_standby(&[&database.name], &[]).await;
+    database.reconnect().await;
+    // The file has stayed on Debezium's volume.
+    std::fs::remove_file(offsets).expect("remove the offsets");
+    let outboxd = setup.start().await;
+    database.insert_event("CLM-3", "{}").await;
+    database.wait_until_confirmed().await;
+
+    let events = format!("{}.claim.events", database.name);
+    let records = topic::read_all(&database.services.kafka, &events);
+    let ids = records.iter().filter_map(|record| record.header("id"));
+    let copies = ids.filter(|id| id.contains(&first.to_string())).count();
+    assert_eq!(copies, 1, "{}", outboxd.log());
 }

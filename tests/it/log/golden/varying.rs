@@ -21,6 +21,8 @@ static LAST_COMMIT: LazyLock<Regex> =
 static VERSION: LazyLock<Regex> =
     LazyLock::new(|| compile(r#"version"?[:=]"?([^",]+)"?,"?connector"#));
 static SNAPSHOT: LazyLock<Regex> = LazyLock::new(|| compile(r#"op"?[:=]"?(r)(?:[",}]|$)"#));
+/// A logical decoding message has no table.
+static MESSAGE: LazyLock<Regex> = LazyLock::new(|| compile(r#"(table=,|"table":"")"#));
 
 fn compile(pattern: &str) -> Regex {
     Regex::new(pattern).expect("a valid pattern")
@@ -115,6 +117,11 @@ fn mask(parts: &mut [Part], database: &str) {
         part.replace(&TIME, |digits| format!("DIGITS_{}", digits.len()));
         part.replace(&VERSION, |_| "ANY".to_owned());
         part.replace(&LAST_COMMIT, |_| "ANY".to_owned());
+
+        // A message has the end of its WAL record, where the next change starts only on an idle server.
+        if !part.find(&MESSAGE).is_empty() {
+            part.replace(&LSN, |end| (end.parse::<u64>().unwrap() - 1).to_string());
+        }
     }
 
     let snapshots: BTreeSet<usize> = (parts.iter())

@@ -10,7 +10,8 @@ async fn suggested_sql_makes_a_table_fit_for_polling() {
         let ddl = format!(
             "CREATE TABLE outbox (id bigint NOT NULL, {EVENT}, created_at bigint) ENGINE = MyISAM"
         );
-        let table = Polled::create(&server, &ddl).await;
+        let mut table = Polled::create(&server, &ddl).await;
+        table.set("keep.days", "7");
         let name = &table.name;
         let revoke = format!("REVOKE UPDATE, DELETE ON outbox FROM {name}");
         table.execute(&revoke).await;

@@ -222,7 +222,8 @@ async fn worker_example_runs_a_registered_connector() {
             "offset.storage.topic": format!("{name}-offsets"),
         },
     });
-    let pod = Pod::create(&Release::render(&["worker"], &values), &Value::Null);
+    let existing = json!({"outboxd-http": {"token": TOKEN}});
+    let pod = Pod::create(&Release::render(&["worker"], &values), &existing);
     let _process = pod.start();
     eventually("the worker answers", async || {
         (pod.exec("health /connectors").code == 0).then_some(())
@@ -230,10 +231,19 @@ async fn worker_example_runs_a_registered_connector() {
     .await;
 
     let api = RestApi::at(&pod.probe_target("readinessProbe").0);
-    assert_eq!(
-        api.register("test", &example_connector(&database)).await.0,
-        201
+    let config = example_connector(&database);
+    assert_eq!(api.register("test", &config).await.0, 401);
+
+    let token = format!("Authorization: Bearer {TOKEN}\r\n");
+    let body = json!({"name": "test", "config": config}).to_string();
+    let request = crate::support::http::request_with_headers(
+        &token,
+        &api.address,
+        "POST",
+        "/connectors",
+        &body,
     );
+    assert_eq!(request.await.0, 201);
     api.wait_for_state("test", "RUNNING").await;
     database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;

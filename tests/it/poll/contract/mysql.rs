@@ -49,6 +49,7 @@ impl<const IS_MARIADB: bool, const TABLE: usize> MySqlFixture<IS_MARIADB, TABLE>
         );
         let mut table = Polled::without_topic(server, &ddl).await;
         table.set("max.attempts", &MAX_ATTEMPTS.to_string());
+        table.set("keep.days", "7");
         Self(table)
     }
 

@@ -54,6 +54,7 @@ impl<const TABLE: usize> SqlFixture for PostgresFixture<TABLE> {
         let mut setup = Setup::minimal(&self.0);
         setup.set("table.include.list", "public.outbox_messages");
         setup.set("outboxd.source.mode", "poll");
+        setup.set("outboxd.poll.keep.days", "7");
         setup.set("database.user", &format!("r_{}", self.0.name));
         if TABLE == LEASED {
             setup.set("outboxd.poll.lease.table", "public.outboxd_leases");

@@ -42,7 +42,6 @@ impl<const IS_EXACTLY_ONCE: bool> Fixture for Kafka<IS_EXACTLY_ONCE> {
         setup.set("producer.override.allow.auto.create.topics", "false");
         if IS_EXACTLY_ONCE {
             setup.set("exactly.once.support", "required");
-            setup.set("outboxd.exactly.once.fallback", "none");
             setup.set("offsets.storage.topic", &format!("{}.positions", self.name));
             (setup.arguments).extend(["--set".to_owned(), format!("group.id={}", self.name)]);
         }

@@ -101,7 +101,9 @@ fn url_from_java_options(reader: &mut ConfigReader<'_>) -> Option<AmqpUrl> {
         }
         *url_port = port.or(*url_port);
     }
+    let has_mode = reader.is_set(&key("uri")) || reader.is_set(&key("ssl.enabled"));
     url.is_tls |= reader.boolean(&key("ssl.enabled"))?;
+    url.is_tls |= !has_mode && tls::has_java_options(reader);
     url.virtual_host = configured(reader, "virtual.host").or(url.virtual_host);
     let username = configured(reader, "username").or(url.username);
     url.username = username.or_else(|| Some(GUEST.to_owned()));

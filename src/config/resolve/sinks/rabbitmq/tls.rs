@@ -43,6 +43,24 @@ pub(super) fn from_own_options(
     }))
 }
 
+/// Returns whether any of the Java client's `ssl.*` is in use.
+pub(super) fn has_java_options(reader: &ConfigReader<'_>) -> bool {
+    let prefix = format!("{JAVA_PREFIX}ssl.");
+    reader.raw().iter().any(|(key, entry)| {
+        let value = entry.text().trim();
+        key.starts_with(&prefix) && !value.is_empty() && !value.eq_ignore_ascii_case("false")
+    })
+}
+
+/// Returns the value of a boolean option, or `default` if it is not set.
+fn boolean_or(reader: &mut ConfigReader<'_>, key: &str, default: bool) -> Option<bool> {
+    if reader.is_set(key) {
+        reader.boolean(key)
+    } else {
+        Some(default)
+    }
+}
+
 /// Resolves the Java client's `ssl.*`, to which outboxd's own options can add.
 pub(super) fn from_java_options(
     reader: &mut ConfigReader<'_>,
@@ -53,7 +71,14 @@ pub(super) fn from_java_options(
     };
     let key = |name: &str| format!("{JAVA_PREFIX}ssl.{name}");
     let (validate, verify) = (key("validate.server.certificate"), key("verify.hostname"));
-    let (is_validated, is_verified) = (reader.boolean(&validate), reader.boolean(&verify));
+
+    // Unlike in the Java client, the scheme implies both checks, and a host name needs a valid chain.
+    let uri = reader.configured_value(&format!("{JAVA_PREFIX}uri"));
+    let is_amqps = uri.is_some_and(|uri| uri.to_ascii_lowercase().starts_with("amqps:"));
+    let asks_for_name = reader.boolean(&verify)?;
+    let is_validated = boolean_or(reader, &validate, is_amqps || asks_for_name)?;
+    let is_verified = boolean_or(reader, &verify, is_amqps && is_validated)?;
+
     let trust_store = store(reader, &key("trust.store"), StorePurpose::Trust);
     let key_password = reader.untrimmed(KEY_PASSWORD);
     let key_store = store(
@@ -64,8 +89,8 @@ pub(super) fn from_java_options(
     let (trust_store, key_store) = (trust_store?, key_store?);
     if tls.ca.is_none() {
         // With a store, the client checks the chain whatever the option says.
-        tls.verifies_certificate = is_validated? || trust_store.is_some() || key_store.is_some();
-        tls.verifies_host_name = is_verified?;
+        tls.verifies_certificate = is_validated || trust_store.is_some() || key_store.is_some();
+        tls.verifies_host_name = is_verified;
         tls.ca = trust_store.map(|it| Pem::Text(it.certificates.into()));
     }
     if let Some(PemStore {

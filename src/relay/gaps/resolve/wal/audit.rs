@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::retention::{Changes, find_doubt};
 use super::sample::restrict_to_limits;
 use super::statistics::{STATISTICS_DELAY, find_blind_spot, wait_for_reports};
 use crate::config::PostgresSettings;
-use crate::model::{ErrorChain, Lsn, RelationId, Xid, scale_interval};
+use crate::model::{Lsn, RelationId, Xid, scale_interval};
 use crate::relay::audit::{Assumptions, AuditLimits, MissingEvent, exclude_skipped, id_column};
 use crate::relay::error::Failure;
 use crate::relay::event::ids::IdHash;
@@ -62,10 +62,10 @@ impl<'g> Auditor<'g> {
 
 /// Audits a gap at once, within the limits of an automatic audit. Returns `None` if those audits are
 /// disabled, or if the destination cannot be read back.
-pub(super) async fn audit_briefly(
+pub(super) async fn audit_within_limits(
     config: &PostgresSettings,
     gap: &Gap,
-) -> Result<Option<GapAudit>, String> {
+) -> Result<Option<GapAudit>, Failure> {
     if config.gap_audit.max_bytes == 0 || config.sink.records().is_err() {
         return Ok(None);
     }
@@ -78,14 +78,7 @@ pub(super) async fn audit_briefly(
         Auditor::Forecast(&no_stream),
         &mut ignore,
     ));
-    match timeout(BRIEF_AUDIT_TIMEOUT, audit).await {
-        Ok(Ok(result)) => Ok(Some(result)),
-        Ok(Err(error)) => Err(ErrorChain(&error).to_string()),
-        Err(_) => Err(format!(
-            "the audit did not finish within {} s",
-            BRIEF_AUDIT_TIMEOUT.as_secs()
-        )),
-    }
+    audit.await.map(Some)
 }
 
 impl GapAudit {
@@ -484,7 +477,7 @@ pub(super) async fn was_read_by_debezium(config: &PostgresSettings, gap: &Gap) -
     offset.is_some_and(|offset| !offset.is_behind(Lsn::new(position)))
 }
 
-pub(super) async fn find_debezium_offset(config: &PostgresSettings) -> Option<DebeziumOffset> {
+async fn find_debezium_offset(config: &PostgresSettings) -> Option<DebeziumOffset> {
     // outboxd's own offset also passes the events that nobody delivered.
     match offsets::find_debezium_offset(config).await {
         OffsetLookup::There(offset) => Some(offset),

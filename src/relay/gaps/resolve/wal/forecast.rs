@@ -3,11 +3,12 @@
 //! A slot that was advanced after a kill looks like any kill. As in `run`, an audit decides such cases.
 
 use serde::Serialize;
+use tokio::time::timeout;
 
-use super::audit::{audit_briefly, was_read_by_debezium};
+use super::audit::{BRIEF_AUDIT_TIMEOUT, audit_within_limits, was_read_by_debezium};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{Cause, GapPeriod, GapState, advice};
+use crate::model::{Cause, ErrorChain, GapPeriod, GapState, advice};
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{Gap, routing_hash};
 use crate::relay::gaps::resolve::outcome::GapOutcome;
@@ -83,8 +84,9 @@ async fn find_abandoned_snapshot(
         return Ok(None);
     };
     let source = &survey.config().source;
+    let situation = survey.situation;
 
-    let (extent, reason) = if survey.situation.slots.configured.exists() {
+    let (extent, reason) = if situation.slots.configured.exists() && !situation.owes_snapshot() {
         (SnapshotExtent::None, Abandonment::SlotCreated)
     } else {
         let awaited_since = database.read_wait_marker(source).await?;
@@ -140,7 +142,13 @@ impl ExpectedGap {
     }
 
     async fn audit(config: &PostgresSettings, gap: &Gap) -> Option<Self> {
-        let result = match audit_briefly(config, gap).await {
+        let Ok(outcome) = timeout(BRIEF_AUDIT_TIMEOUT, audit_within_limits(config, gap)).await
+        else {
+            let seconds = BRIEF_AUDIT_TIMEOUT.as_secs();
+            let reason = format!("the audit did not finish within {seconds} s");
+            return Some(Self::new(gap, GapState::Checking, &reason));
+        };
+        let result = match outcome {
             Ok(Some(result)) => result,
             Ok(None) => {
                 return Some(Self::new(
@@ -149,7 +157,10 @@ impl ExpectedGap {
                     "they cannot be audited automatically",
                 ));
             }
-            Err(reason) => return Some(Self::new(gap, GapState::Checking, &reason)),
+            Err(error) => {
+                let reason = ErrorChain(&error).to_string();
+                return Some(Self::new(gap, GapState::Checking, &reason));
+            }
         };
 
         let is_rerouted = gap.is_rerouted(routing_hash(config, &config.source.tables));

@@ -136,7 +136,11 @@ fn find_events_without_table(
     table_count: usize,
 ) -> Option<&'static str> {
     let source = &config.source;
-    if source.messages.is_some() && gap.moved_to.is_some() {
+
+    // A routine incident, such as a kill, is no sign that messages exist, or that any were lost.
+    let may_have_messages =
+        config.expects_messages() || source.messages.is_some() && !gap.is_tentative;
+    if may_have_messages && gap.moved_to.is_some() {
         return Some("logical decoding messages have no rows to compare");
     }
 
@@ -210,8 +214,10 @@ async fn find_deletions(
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
-    use crate::model::NameFilter;
+    use crate::model::{NameFilter, TableName, UnroutedTables};
     use crate::relay::wal::findings::samples;
 
     #[test]
@@ -309,5 +315,31 @@ mod tests {
 
         config.source.messages = Some(NameFilter::All);
         assert!(find_events_without_table(&config, &gap, 1).is_some());
+    }
+
+    #[test]
+    fn messages_beside_change_events_keep_only_a_definite_gap_open() {
+        let mut config = samples::config();
+        config.source.messages = Some(NameFilter::All);
+        config.source.tables = config.source.tables.clone().with_unrouted(UnroutedTables {
+            is_beside_router: false,
+            publishes_via_root: false,
+            operations: Arc::new(|_: &TableName| Ok(Operations::ALL)),
+        });
+        let stays_open = |config: &PostgresSettings, is_tentative| {
+            let gap = Gap {
+                moved_to: Some(1),
+                is_tentative,
+                ..Gap::default()
+            };
+            find_events_without_table(config, &gap, 1).is_some()
+        };
+
+        // A kill, a failover with the slot and an upgrade leave tentative gaps.
+        assert!(!stays_open(&config, true));
+        assert!(stays_open(&config, false));
+
+        config.source.messages = None;
+        assert!(!stays_open(&config, false));
     }
 }

@@ -277,6 +277,7 @@ mod tests {
                 time: 0,
                 started_at: Some(0),
                 recovery_end: None,
+                is_recovery_unknown: false,
                 timelines: Vec::new(),
                 slot: None,
                 reads,

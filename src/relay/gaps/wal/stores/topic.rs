@@ -485,11 +485,13 @@ mod tests {
     }
 
     #[test]
-    fn gaps_of_format_7_open_whole() {
-        let text = read_sample("format-7-gaps.json");
-        let gaps: crate::relay::gaps::wal::stored::CommentGaps =
-            serde_json::from_str(&text).unwrap();
-        assert_preserved(&text, &json!(gaps).to_string());
+    fn gaps_of_format_7_and_format_8_open_whole() {
+        for name in ["format-7-gaps.json", "format-8-gaps.json"] {
+            let text = read_sample(name);
+            let gaps: crate::relay::gaps::wal::stored::CommentGaps =
+                serde_json::from_str(&text).unwrap();
+            assert_preserved(&text, &json!(gaps).to_string());
+        }
     }
 
     #[test]

@@ -26,6 +26,7 @@ impl Server {
             time: 0,
             started_at: Some(0),
             recovery_end: None,
+            is_recovery_unknown: false,
             timelines: Vec::new(),
             slot: Some(ObservedSlot {
                 confirmed: Lsn::new(1000),

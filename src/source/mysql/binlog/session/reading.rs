@@ -9,10 +9,11 @@ use tokio::time::Instant;
 use super::BinlogSession;
 use super::catalog_watch::CatalogWatch;
 use crate::clock;
-use crate::model::{LogEnds, OldestEvent, TableName, scale_interval};
+use crate::model::{LogEnds, OldestEvent, TableKind, TableName, TableSelection, scale_interval};
 use crate::source::DatabaseError;
 use crate::source::changes::{
-    Change, ChangeBatch, ChangeContext, ChangeSession, PendingCount, Result, SourcePosition,
+    Change, ChangeBatch, ChangeContext, ChangeSession, ChangeSource, PendingCount, Result,
+    SourcePosition,
 };
 use crate::source::mysql::binlog::columns::Outboxes;
 use crate::source::mysql::binlog::findings::Logging;
@@ -245,14 +246,18 @@ impl BinlogSession {
         let now = self.current_time().await?;
         let start = self.start_reading(Some(after), None, FetchSize::MAX_BYTES);
         let mut reader = start.boxed().await?.reader;
-        let outboxes = self.outboxes();
+        let mut counter = RowCounter {
+            outboxes: self.outboxes(),
+            selection: self.source.origin().tables,
+        };
 
         let deadline = Instant::now() + COUNT_TIMEOUT;
         let mut count = 0_u64;
         let mut first_commit = None;
+        let mut has_obstacle = false;
         let mut is_complete = false;
         while !is_complete && Instant::now() < deadline {
-            let batch = match reader.read(&mut RowCounter(&outboxes)).await {
+            let batch = match reader.read(&mut counter).await {
                 Err(error) if find_refusal(&error).is_some() => break,
                 batch => batch?,
             };
@@ -262,11 +267,15 @@ impl BinlogSession {
                         first_commit = first_commit.or(Some(*committed))
                     }
                     Change::Insert(..) => count += 1,
+                    Change::Obstacle(_) => has_obstacle = true,
                     _ => {}
                 }
             }
             is_complete = !batch.has_more || count >= BinlogSource::MAX_COUNT;
         }
+
+        // Rows that cannot be decoded, such as those of a dropped table, may be events.
+        is_complete &= count > 0 || !has_obstacle;
 
         let oldest = match first_commit.zip(now) {
             Some((commit, now)) => OldestEvent::committed_at(commit, now),
@@ -280,13 +289,20 @@ impl BinlogSession {
     }
 }
 
-/// A context in which the rows of these tables are returned without their values.
-struct RowCounter<'s>(&'s [TableName]);
+/// A context in which the rows of the outboxes are returned without their values.
+struct RowCounter<'s> {
+    outboxes: Vec<TableName>,
+    /// The lists, which also select an outbox that has been dropped since.
+    selection: &'s TableSelection,
+}
 
 impl ChangeContext for RowCounter<'_> {
     fn register(&mut self, table: &Table) -> Result<Option<Vec<bool>>> {
-        let is_outbox = self.0.contains(&table.relation.table);
-        Ok(is_outbox.then(|| vec![false; table.relation.columns.len()]))
+        let (name, columns) = (table.name(), &table.relation.columns);
+        let has_column = |wanted: &str| columns.iter().any(|column| column.name == wanted);
+        let is_outbox = self.outboxes.contains(name)
+            || self.selection.kind(name, has_column) == Ok(TableKind::Outbox);
+        Ok(is_outbox.then(|| vec![false; columns.len()]))
     }
 
     fn recovery_command(&self) -> String {

@@ -76,6 +76,18 @@ impl Database {
         copy.finish(reset.and(backlog)).await
     }
 
+    /// Returns the number of events in the slot, if all of them can be counted.
+    pub(crate) async fn count_waiting_events(
+        &self,
+        options: &SourceOptions,
+    ) -> Result<Option<u64>, SourceError> {
+        let stream = self.stream_facts(options).await?;
+        Ok(match self.slot_backlog(&stream, options).await?.count {
+            Pending::Rows(count) => Some(count),
+            Pending::AtLeast(_) | Pending::Unknown(_) => None,
+        })
+    }
+
     /// Returns the slot once it has confirmed `position`, has no reader, or has had the time.
     async fn wait_for_reader(
         &self,

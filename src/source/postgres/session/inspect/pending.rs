@@ -1,11 +1,13 @@
 //! Counts the events that are pending in a replication slot, and finds the age of the oldest.
 
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use postgres_protocol::escape::escape_identifier;
 
 use super::{SlotFacts, StreamFacts};
-use crate::model::{Lsn, OldestEvent, Operations, RelationId};
+use crate::model::{Lsn, OldestEvent, Operations, Relation, RelationId, TableName};
+use crate::source::postgres::pgoutput::{self, Message};
 use crate::source::postgres::session::temporary_copy::TemporaryCopy;
 use crate::source::postgres::{Database, KnownOutboxes, Lineage, SourceError, SourceOptions};
 
@@ -22,7 +24,8 @@ const OPERATION: &str = "inspecting the replication slot";
 /// Reads a slot's next changes, and returns their number and greatest age in seconds for each head.
 ///
 /// A head is a message's type, plus the relation id of a change or the prefix of a logical decoding
-/// message, which follows the flags and LSN. A Begin has the commit time after its LSN (PostgreSQL
+/// message, which follows the flags and LSN. An update's head includes the kind of its first row, and
+/// a table's description is whole. A Begin has the commit time after its LSN (PostgreSQL
 /// documentation, "Logical Replication Message Formats"). Backslashes are avoided because their
 /// meaning depends on `standard_conforming_strings`.
 const CHANGES_QUERY: &str = "
@@ -31,6 +34,8 @@ WITH changes AS (
            CASE get_byte(data, 0)
            WHEN ascii('M') THEN decode('4d', 'hex') || substring(data FROM 11
                FOR position(decode('00', 'hex') IN substring(data FROM 11)) - 1)
+           WHEN ascii('R') THEN data
+           WHEN ascii('U') THEN substring(data FROM 1 FOR 6)
            ELSE substring(data FROM 1 FOR 5) END AS head,
            CASE get_byte(data, 0)
            WHEN ascii('B') THEN ('x' || encode(substring(data FROM 10 FOR 8), 'hex'))::bit(64)::bigint END AS micros
@@ -57,6 +62,14 @@ pub enum Pending {
 pub(crate) struct SlotBacklog {
     pub(crate) count: Pending,
     pub(crate) oldest: OldestEvent,
+}
+
+/// The tables of a slot whose changes are events.
+enum SlotOutboxes {
+    /// Each has the operations that are sent.
+    Known(HashMap<RelationId, Operations>),
+    /// A table may be this outbox under another name.
+    Ambiguous(TableName),
 }
 
 impl SlotBacklog {
@@ -139,56 +152,30 @@ impl Database {
             rows => rows?,
         };
 
-        // A table that is not listed can be an outbox's partition, or a former outbox.
-        let wanted = |id: RelationId| {
-            let tables = stream.tables.iter().map(|outbox| &outbox.table);
-            let is_listed = tables.clone().any(|table| table.id == id);
-            tables
-                .filter(|table| !is_listed || table.id == id)
-                .map(|table| options.tables.wanted_operations(&table.name))
-                .fold(Operations::INSERTS, Operations::union)
+        let heads = Vec::from_iter(rows.iter().map(|row| row.get::<_, &[u8]>(0)));
+        let outboxes = match self.find_outboxes(&heads, stream, options).await? {
+            SlotOutboxes::Known(outboxes) => outboxes,
+            SlotOutboxes::Ambiguous(outbox) => {
+                let reason = format!(
+                    "the slot contains rows from a table that may be {outbox} under another name"
+                );
+                return Ok(SlotBacklog::unknown(&reason));
+            }
         };
 
         let mut changes = 0_u64;
         let mut events = Vec::new();
-        let mut outboxes = KnownOutboxes::from_outboxes(&stream.tables);
-        let mut other_changes = Vec::new();
-        for row in &rows {
-            let message_head: &[u8] = row.get(0);
+        for (row, head) in rows.iter().zip(heads) {
             let count = u64::try_from(row.get::<_, i64>(1)).unwrap_or_default();
             changes += count;
 
-            // A message outside a transaction has no time.
-            let age = row.get::<_, Option<f64>>(2);
-            let group = (
-                count,
-                age.map_or(OldestEvent::Unknown, OldestEvent::with_age_seconds),
-            );
-            match parse_changed_relation(message_head, wanted) {
-                Some(table) if outboxes.ids().any(|outbox| outbox == table) => events.push(group),
-                Some(table) => other_changes.push((table, group)),
-                None if is_event_message(message_head, options)? => events.push(group),
-                None => {}
-            }
-        }
-
-        if !other_changes.is_empty() {
-            let tables = outboxes
-                .ids()
-                .chain(other_changes.iter().map(|(table, _)| *table));
-            let tables: Vec<RelationId> = tables.collect();
-            let histories = self.histories(&tables, &options.slot, None).await?;
-            for (table, group) in other_changes {
-                match outboxes.resolve_by_id(table, &options.tables, &histories)? {
-                    Lineage::Outbox(_) => events.push(group),
-                    Lineage::Ambiguous(outbox) => {
-                        let reason = format!(
-                            "the slot contains rows from a table that may be {outbox} under another name"
-                        );
-                        return Ok(SlotBacklog::unknown(&reason));
-                    }
-                    Lineage::ByName => {}
-                }
+            let wanted = parse_changed_table(head).and_then(|table| outboxes.get(&table));
+            let is_row_event = wanted.is_some_and(|wanted| is_event(head, *wanted));
+            if is_row_event || is_event_message(head, options)? {
+                // A message outside a transaction has no time.
+                let age = row.get::<_, Option<f64>>(2);
+                let age = age.map_or(OldestEvent::Unknown, OldestEvent::with_age_seconds);
+                events.push((count, age));
             }
         }
 
@@ -202,6 +189,52 @@ impl Database {
             Some(oldest) => SlotBacklog { count, oldest },
             None => SlotBacklog::without_age(count),
         })
+    }
+
+    /// Finds the outboxes among the tables that these messages change. Like the stream, it goes by the
+    /// slot's own descriptions, because the catalog no longer has a table that was dropped.
+    async fn find_outboxes(
+        &self,
+        heads: &[&[u8]],
+        stream: &StreamFacts,
+        options: &SourceOptions,
+    ) -> Result<SlotOutboxes, SourceError> {
+        let selection = &options.tables;
+        let current = stream.tables.iter().map(|outbox| &outbox.table);
+        let mut outboxes: HashMap<RelationId, Operations> = current
+            .map(|table| (table.id, selection.wanted_operations(&table.name)))
+            .collect();
+
+        // Any other table can be an outbox's partition, or a former outbox.
+        let possible = options.wanted_operations(&stream.tables);
+        let possible = possible.union(selection.expected_operations());
+        let events = heads.iter().filter(|head| is_event(head, possible));
+        let changed: HashSet<RelationId> = events
+            .filter_map(|head| parse_changed_table(head))
+            .collect();
+        let mut others = Vec::from_iter(heads.iter().filter_map(|head| parse_description(head)));
+        others.retain(|other| changed.contains(&other.id) && !outboxes.contains_key(&other.id));
+        if others.is_empty() {
+            return Ok(SlotOutboxes::Known(outboxes));
+        }
+
+        let mut known = KnownOutboxes::from_outboxes(&stream.tables);
+        let tables = Vec::from_iter(known.ids().chain(others.iter().map(|other| other.id)));
+        let histories = self.histories(&tables, &options.slot, None).await?;
+        for other in others {
+            let lineage = match known.recognize(&other, selection)? {
+                Some(lineage) => lineage,
+                None => known.resolve((other.id, &other.table), selection, &histories)?,
+            };
+            let name = match lineage {
+                Lineage::Outbox(outbox) => outbox,
+                Lineage::Ambiguous(outbox) => return Ok(SlotOutboxes::Ambiguous(outbox)),
+                Lineage::ByName if known.ids().any(|id| id == other.id) => other.table,
+                Lineage::ByName => continue,
+            };
+            outboxes.insert(other.id, selection.wanted_operations(&name));
+        }
+        Ok(SlotOutboxes::Known(outboxes))
     }
 }
 
@@ -246,17 +279,29 @@ fn is_event_message(message_head: &[u8], options: &SourceOptions) -> Result<bool
     }
 }
 
-/// Returns the relation id from the first five bytes of a change, if its operation is wanted.
-fn parse_changed_relation(
-    message_head: &[u8],
-    wanted: impl Fn(RelationId) -> Operations,
-) -> Option<RelationId> {
-    let (kind, id) = message_head.split_first()?;
-    let id = RelationId(u32::from_be_bytes(id.try_into().ok()?));
-    let is_wanted = wanted(id)
-        .message_types()
-        .any(|wanted| wanted == char::from(*kind));
-    is_wanted.then_some(id)
+fn parse_description(message_head: &[u8]) -> Option<Relation> {
+    match pgoutput::decode(message_head) {
+        Ok(Message::Relation { relation, .. }) => Some(relation),
+        _ => None,
+    }
+}
+
+/// Returns the table of an insert, update or delete.
+fn parse_changed_table(message_head: &[u8]) -> Option<RelationId> {
+    match *message_head {
+        [b'I' | b'U' | b'D', a, b, c, d, ..] => Some(RelationId(u32::from_be_bytes([a, b, c, d]))),
+        _ => None,
+    }
+}
+
+/// Returns whether this change is an event, if its table is an outbox with these operations.
+fn is_event(message_head: &[u8], wanted: Operations) -> bool {
+    match *message_head {
+        // An update with the old key may have changed it, which makes the row a new event.
+        [b'U', _, _, _, _, b'K'] => true,
+        [kind, ..] => wanted.message_types().any(|sent| sent == char::from(kind)),
+        [] => false,
+    }
 }
 
 #[cfg(test)]
@@ -291,6 +336,15 @@ mod tests {
             );
             assert!(matches!(pending, Some(Pending::Unknown(_))), "{pending:?}");
         }
+    }
+
+    #[test]
+    fn update_of_the_key_is_an_event_of_a_routed_table() {
+        let is_sent = |head: &[u8]| is_event(head, Operations::INSERTS);
+
+        assert!(is_sent(b"I1234"));
+        assert!(is_sent(b"U1234K"));
+        assert!(!is_sent(b"U1234N") && !is_sent(b"U1234O") && !is_sent(b"D1234"));
     }
 
     #[tokio::test]

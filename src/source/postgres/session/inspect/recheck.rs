@@ -18,6 +18,7 @@ use futures_util::FutureExt;
 use super::{PublicationFacts, SlotFacts, StreamFacts};
 use crate::source::advisory::QueryError;
 use crate::source::postgres::database::{array_text, only_row};
+use crate::source::postgres::settings::SILENCE_LIMITS;
 use crate::source::postgres::{Database, SourceError, SourceOptions, TableKind};
 
 const OPERATION: &str = "checking the catalog for changes";
@@ -146,8 +147,8 @@ async fn recheck(
         return Ok(last);
     }
 
-    let mode = "ISOLATION LEVEL REPEATABLE READ READ ONLY";
-    database.begin(OPERATION, Some(mode)).await?;
+    let mode = format!("ISOLATION LEVEL REPEATABLE READ READ ONLY; {SILENCE_LIMITS}");
+    database.begin(OPERATION, Some(&mode)).await?;
     let inspection = inspect(database, options, snapshot).await;
 
     // This also ends a transaction that has failed. If it stayed open, every later check would see

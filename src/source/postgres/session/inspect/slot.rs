@@ -176,7 +176,7 @@ impl SlotFacts {
 
 impl Database {
     /// Looks up a slot regardless of its type and state. The reported server position is the flush
-    /// LSN (the furthest that a slot can be read), or the replay LSN on a standby.
+    /// LSN (the furthest that a slot can be read). A standby has none.
     ///
     /// # Errors
     /// Fails if the catalog cannot be read.
@@ -189,9 +189,8 @@ impl Database {
                         'catalog_xmin_age', {xmin_age},
                         'inactive_seconds', extract(epoch FROM
                             now() - (to_jsonb(s) ->> 'inactive_since')::timestamptz),
-                        'server_lsn', CASE WHEN pg_catalog.pg_is_in_recovery()
-                            THEN pg_catalog.pg_last_wal_replay_lsn()
-                            ELSE pg_catalog.pg_current_wal_flush_lsn() END,
+                        'server_lsn', CASE WHEN NOT pg_catalog.pg_is_in_recovery()
+                            THEN pg_catalog.pg_current_wal_flush_lsn() END,
                         'holder', CASE WHEN s.active_pid IS NOT NULL THEN jsonb_build_object(
                             'pid', s.active_pid, 'application', a.application_name,
                             'role', a.usename, 'client', a.client_addr,

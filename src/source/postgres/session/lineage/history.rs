@@ -26,7 +26,6 @@ pub(crate) struct TableHistories {
 #[derive(Debug, Clone)]
 pub(super) struct NameHistory {
     pub(super) name: TableName,
-    pub(super) columns: Vec<String>,
     pub(super) is_partitioned: bool,
     /// The table's partitioned ancestors.
     pub(super) ancestors: Vec<RelationId>,
@@ -49,7 +48,6 @@ impl TableHistories {
         let histories = tables.iter().map(|outbox| {
             let history = NameHistory {
                 name: outbox.table.name.clone(),
-                columns: Vec::new(),
                 is_partitioned: false,
                 ancestors: Vec::new(),
                 primary_key: None,
@@ -82,8 +80,6 @@ fn histories_query() -> String {
     format!(
         "
 SELECT slot.horizon, coalesce({event_age}, slot.horizon), c.oid, n.nspname::text, c.relname::text,
-       ARRAY(SELECT a.attname::text FROM pg_catalog.pg_attribute a
-             WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped),
        c.relkind = 'p',
        ARRAY(SELECT a.relid::oid FROM pg_catalog.pg_partition_ancestors(c.oid) AS a (relid) WHERE a.relid <> c.oid),
        (SELECT k.conname::text FROM pg_catalog.pg_constraint k WHERE k.conrelid = c.oid AND k.contype = 'p'),
@@ -129,20 +125,19 @@ impl Database {
             let Some(id) = row.get(2) else {
                 continue;
             };
-            let ancestors: Vec<u32> = row.get(7);
+            let ancestors: Vec<u32> = row.get(6);
             let history = NameHistory {
                 name: TableName {
                     schema: row.get(3),
                     name: row.get(4),
                 },
-                columns: row.get(5),
-                is_partitioned: row.get(6),
+                is_partitioned: row.get(5),
                 ancestors: ancestors.into_iter().map(RelationId).collect(),
-                primary_key: row.get(8),
-                name_age: age(9),
-                was_renamed: row.get(10),
-                altered_age: age(11),
-                schema_altered_age: Some(age(12)).filter(|schema| *schema < age(9)),
+                primary_key: row.get(7),
+                name_age: age(8),
+                was_renamed: row.get(9),
+                altered_age: age(10),
+                schema_altered_age: Some(age(11)).filter(|schema| *schema < age(8)),
             };
             histories.tables.insert(RelationId(id), history);
         }

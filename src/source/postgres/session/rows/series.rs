@@ -86,6 +86,7 @@ impl RowReader {
         // The transaction's own setting is about to end.
         self.session.set(&[("tcp_user_timeout", "0")]).await?;
         self.session.commit(OPERATION).await?;
+        self.on_transaction_end();
         *self.series.lock() = Series::Held;
         Ok(())
     }
@@ -135,7 +136,8 @@ impl RowReader {
     /// call may be in progress.
     pub(crate) async fn roll_back(&self) -> Result<(), SourceError> {
         *self.series.lock() = Series::RolledBack;
-        *self.unread_rows.lock().await = None;
+        *self.state.unread_rows.lock().await = None;
+        self.on_transaction_end();
         self.session.execute(OPERATION, "ROLLBACK").await
     }
 
@@ -143,26 +145,12 @@ impl RowReader {
         *self.cursor.lock() = format!("{CURSOR}_{}", table.relation.id.0);
     }
 
-    /// Compares the catalog's rows, which are read as of the snapshot, with the current files,
-    /// partitions and names.
     async fn ensure_not_rewritten(&self, tables: &[&Table]) -> Result<(), SourceError> {
-        let ids = Vec::from_iter(tables.iter().map(|table| table.relation.id));
-        let names = Vec::from_iter(tables.iter().map(|table| table.quoted()));
-        let sql = format!(
-            "{PARTITIONS} SELECT outbox FROM partitions JOIN pg_catalog.pg_class c ON c.oid = rel
-             WHERE c.relfilenode <> pg_catalog.pg_relation_filenode(rel)
-                OR (c.relispartition AND rel NOT IN (SELECT relid FROM pg_catalog.pg_partition_tree(outbox)))
-             UNION SELECT id FROM unnest($1::oid[], $2::text[]) AS t (id, name) WHERE name::regclass <> id"
-        );
-        let rows = self
-            .session
-            .query(OPERATION, &sql, &[&oids(&ids), &names])
-            .await?;
-        if rows.is_empty() {
+        let ids = self.session.rewritten_tables(tables).await?;
+        if ids.is_empty() {
             return Ok(());
         }
 
-        let ids = Vec::from_iter(rows.iter().map(|row| RelationId(row.get(0))));
         let rewritten = tables.iter().filter(|it| ids.contains(&it.relation.id));
         Err(SourceError::NotYet(format!(
             "{} was rewritten or replaced before its rows were read, so the snapshot begins again",
@@ -172,6 +160,24 @@ impl RowReader {
 }
 
 impl Database {
+    /// Compares the catalog's rows, which are read as of the transaction's snapshot, with the current
+    /// files, partitions and names.
+    pub(crate) async fn rewritten_tables(
+        &self,
+        tables: &[&Table],
+    ) -> Result<Vec<RelationId>, SourceError> {
+        let ids = Vec::from_iter(tables.iter().map(|table| table.relation.id));
+        let names = Vec::from_iter(tables.iter().map(|table| table.quoted()));
+        let sql = format!(
+            "{PARTITIONS} SELECT outbox FROM partitions JOIN pg_catalog.pg_class c ON c.oid = rel
+             WHERE c.relfilenode <> pg_catalog.pg_relation_filenode(rel)
+                OR (c.relispartition AND rel NOT IN (SELECT relid FROM pg_catalog.pg_partition_tree(outbox)))
+             UNION SELECT id FROM unnest($1::oid[], $2::text[]) AS t (id, name) WHERE name::regclass <> id"
+        );
+        let rows = self.query(OPERATION, &sql, &[&oids(&ids), &names]).await?;
+        Ok(rows.iter().map(|row| RelationId(row.get(0))).collect())
+    }
+
     pub(crate) async fn stored_size(
         &self,
         tables: &[RelationId],

@@ -4,6 +4,7 @@ use rdkafka::producer::BaseRecord;
 
 use super::{Step, administer, deployment_after, fix_below};
 use crate::guarantee::deployment::{Deployment, OUTBOX, Rows};
+use crate::guarantee::form::Form;
 use crate::guarantee::source::{Publication, Wal};
 use crate::support::missing_events::reports_gap;
 use crate::support::role::Role;
@@ -11,7 +12,8 @@ use crate::support::services::Services;
 use crate::support::{eventually, topic};
 
 const CREATE_SLOT: &str = "SELECT pg_create_logical_replication_slot('$N', 'pgoutput')";
-const UNSENT: &str = "Rows of public.outbox from before replication slot";
+const OLDER_ROWS: &str = "Rows of public.outbox from before replication slot";
+const OWED: &str = "are sent first";
 
 fn report(deployment: &Deployment, command: &str, arguments: &[&str], code: i32) -> String {
     let output = deployment.relay.setup.run_command(command, arguments);
@@ -21,7 +23,7 @@ fn report(deployment: &Deployment, command: &str, arguments: &[&str], code: i32)
 
 fn assert_no_warning(deployment: &Deployment, arguments: &[&str]) {
     let check = report(deployment, "check", arguments, 0);
-    assert!(!check.contains(UNSENT), "{check}");
+    assert!(!check.contains(OLDER_ROWS), "{check}");
 }
 
 /// Returns a connector whose outbox has rows, and whose slot was created afterwards.
@@ -42,7 +44,7 @@ async fn slot_from_before_setup_leads_to_every_row_without_a_gap() {
         Services::shared().pg_port
     );
     let setup = report(&deployment, "setup", &["--apply", "--as", &admin], 0);
-    assert!(setup.contains(UNSENT), "{setup}");
+    assert!(setup.contains(OWED), "{setup}");
 
     let unreadable = "which pgoutput cannot read";
     let (code, log) = deployment.relay.setup.run_until_exit();
@@ -50,50 +52,47 @@ async fn slot_from_before_setup_leads_to_every_row_without_a_gap() {
     let fix = fix_below(&report(&deployment, "check", &[], 3), unreadable);
     deployment.follow(Step::script(&fix)).await;
 
-    assert!(report(&deployment, "check", &[], 0).contains(UNSENT));
-    deployment.follow([Step::command(&setup, "audit")]).await;
-    assert_no_warning(&deployment, &[]);
+    assert!(report(&deployment, "check", &[], 0).contains(OWED));
 
+    deployment.allow_duplicates();
     deployment.start().await;
     deployment.assert_unharmed().await;
     assert!(!reports_gap(&deployment.relay.on_call().outboxd.log()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn first_start_sends_no_older_row_but_prints_the_command() {
-    let source = Wal::with_role(Publication::OfOutboxes, Role::WithTopic).await;
+async fn reset_statistics_need_an_answer_which_is_stored() {
+    let source = Wal::with_form(Publication::OfOutboxes, Role::WithTopic, Form::Routed).await;
     let mut deployment = Deployment::new(Box::new(source)).await;
     deployment.create_outbox(OUTBOX).await;
-    deployment.write(OUTBOX, 3, Rows::Kept).await;
+    let older = deployment.write(OUTBOX, 3, Rows::Kept).await;
     administer(&deployment, CREATE_SLOT).await;
-    deployment.start().await;
 
-    let warning = eventually("the older rows are reported", async || {
-        Some(
-            deployment
-                .relay
-                .on_call()
-                .outboxd
-                .log()
-                .split_once(UNSENT)?
-                .1
-                .to_owned(),
-        )
+    // PostgreSQL 14 resets them in the background.
+    eventually("check asks about the rows", async || {
+        administer(&deployment, "SELECT pg_stat_reset_replication_slot('$N')").await;
+        let check = deployment.relay.setup.run_command("check", &[]);
+        (check.code == 3).then_some(())
     })
     .await;
-    let events = format!("{}.order", deployment.source.name());
-    assert_eq!(topic::count(&deployment.kafka, &events), 0);
+    let arguments = ["--lsn", "FFFF/0", "--id", "1", "--reason", "a test"];
+    let skip = deployment.relay.setup.run_command("skip", &arguments);
+    assert!(skip.code == 3 && skip.stderr.contains(OLDER_ROWS), "{skip}");
+    let (code, log) = deployment.relay.setup.run_until_exit();
+    assert!(code == 3 && log.contains(OLDER_ROWS), "{log}");
 
+    deployment.give_up(&older);
     deployment
-        .follow_while_writing(&[], [Step::command(&warning, "audit")])
+        .follow([Step::command(&log, "setup"), Step::Start])
         .await;
     deployment.assert_unharmed().await;
+    assert_eq!(deployment.count_copies(older[0]), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn trace_of_a_reader_prevents_the_warning() {
+async fn trace_of_a_reader_prevents_the_snapshot() {
     let mut deployment = deployment_with_older_rows("").await;
-    assert!(report(&deployment, "check", &[], 0).contains(UNSENT));
+    assert!(report(&deployment, "check", &[], 0).contains(OWED));
     assert_no_warning(&deployment, &["--set", "snapshot.mode=no_data"]);
 
     let name = deployment.source.name().to_owned();

@@ -35,6 +35,13 @@ const FIELDS: [(&str, Kind, Option<i64>); 21] = [
     ("ts_ns", Kind::Long, Some(1)),
 ];
 
+/// The length of the magic byte and the schema ID.
+const FRAME_BYTES: usize = 5;
+/// The start of a logical decoding message: its `op`, and the branch of its `ts_ms`.
+const MESSAGE_START: &[u8] = b"\x02m\x02";
+/// The number of [`FIELDS`] that such a message has.
+const MESSAGE_FIELDS: usize = 17;
+
 /// Returns the bytes of the rows followed by `name=value,` for each later field, or `None` if
 /// `bytes` is not an Avro envelope.
 pub fn spell_out_source(bytes: &[u8]) -> Option<Vec<u8>> {
@@ -44,7 +51,14 @@ pub fn spell_out_source(bytes: &[u8]) -> Option<Vec<u8>> {
     let (rows, mut rest) = bytes.split_at((0..connector).rfind(is_version_length)?);
 
     let mut spelled = rows.to_vec();
-    for (name, kind, value_branch) in FIELDS {
+    let mut fields = FIELDS.as_slice();
+    if let Some(mut time) = rows.get(FRAME_BYTES..)?.strip_prefix(MESSAGE_START) {
+        spelled.truncate(FRAME_BYTES + MESSAGE_START.len());
+        spelled.extend(format!("ts_ms={},", read_long(&mut time)?).bytes());
+        fields = &FIELDS[..MESSAGE_FIELDS];
+    }
+
+    for &(name, kind, value_branch) in fields {
         let branch = value_branch.and_then(|_| read_long(&mut rest));
         let value = match kind {
             _ if branch != value_branch => format!("branch {}", branch?),
