@@ -80,6 +80,7 @@ async fn built_in_user_of_the_mock_has_the_privileges_of_setup() {
         let (mock, server) = (CdcFixture::new().mock, TestServer::on_mock().await);
         let mut setup = server.unprepared_setup();
         setup.set("outboxd.source.mode", "poll");
+        setup.set("outboxd.poll.keep.days", "7");
         let script = setup.run_command("setup", &[]).stdout;
         if is_cdc {
             server.run(&script[..script.find("GRANT").unwrap()]).await;

@@ -212,9 +212,11 @@ impl TestServer {
         setup
     }
 
-    /// Returns the options with which outboxd's user polls this database.
+    /// Returns the options with which outboxd's user polls this database, and deletes old rows.
     pub fn options(&self) -> SqlServerOptions {
-        load_options(self.setup())
+        let mut setup = self.setup();
+        setup.set("outboxd.poll.keep.days", "7");
+        load_options(setup)
     }
 
     /// Runs a batch.

@@ -67,7 +67,7 @@ async fn ages_leases_marks_and_selections_follow_the_default() {
         let bound = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() - 2 * 3_600_000;
         let replay = |flag| setup.run_command("replay", &[flag, &bound.to_string()]);
         replay("--since").assert_exit(1, &["expired", "1 event"]);
-        replay("--until").assert_exit(1, &["leased", "1 event"]);
+        replay("--until").assert_exit(0, &["leased", "1 event"]);
         mock.assert_no_unknown_statements();
     }
 }

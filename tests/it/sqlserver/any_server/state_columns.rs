@@ -24,7 +24,8 @@ async fn delivery_stops_at_a_row_in_doubt_until_it_is_resolved() {
             .await;
         let failed = "ProcessedAt = '2020-01-01T00:00:00', Status = 'FAILED'";
         let mut marked = vec![events.insert_with("a", failed).await];
-        let setup = printing_setup(&events);
+        let mut setup = printing_setup(&events);
+        setup.set("outboxd.poll.keep.days", "7");
         let mut outboxd = setup.spawn();
         for (column, doubtful, harmless) in [
             (
