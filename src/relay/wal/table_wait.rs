@@ -11,8 +11,9 @@ use super::findings::AwaitedTable;
 use super::holding_slot::HoldingSlot;
 use crate::clock;
 use crate::config::PostgresSettings;
-use crate::model::{Lsn, Xid, scale_interval};
+use crate::model::{Lsn, SlotName, Xid, scale_interval};
 use crate::ops::ConnectorStatus;
+use crate::source::advisory::Advisory;
 use crate::source::postgres::{
     FirstStartFacts, OutboxFacts, SlotSession, SourceError, StreamFacts,
 };
@@ -41,6 +42,7 @@ pub(super) struct TableWait<'c> {
     /// The holding slot's position when it was last seen without an outbox.
     held: Option<Boundary>,
     has_begun: bool,
+    has_found_message: bool,
 }
 
 impl<'c> TableWait<'c> {
@@ -50,6 +52,7 @@ impl<'c> TableWait<'c> {
             status,
             held: None,
             has_begun: false,
+            has_found_message: false,
         }
     }
 
@@ -195,21 +198,46 @@ impl<'c> TableWait<'c> {
         if let Some(waiting) = self.check(database, holding_slot).await?
             && waiting.held < target.position
             && !holding_slot.has_had_outbox()
-            // Logical decoding messages are events that need no table.
-            && !self.config.expects_messages()
             && database.are_unused(&waiting.awaited.incomplete).await?
+            && let Some(limit) = self.find_limit(database, &holding_slot.name).await?
         {
-            holding_slot
-                .advance(database, note, target.position)
-                .await?;
-
-            // The server stops earlier if it has not flushed that much WAL.
-            let slot = database.slot_facts(&holding_slot.name).await?;
-            let position = slot.and_then(|slot| slot.confirmed_flush_lsn);
-            let position = position.unwrap_or_default();
+            let position = target.position.min(limit);
+            holding_slot.advance(database, note, position).await?;
             self.held = Some(Boundary { position, ..target });
         }
         database.release_claim().await
+    }
+
+    /// Returns the position up to which the slot has no logical decoding message. Those are events that
+    /// need no table.
+    async fn find_limit(
+        &mut self,
+        database: &dyn SlotSession,
+        name: &SlotName,
+    ) -> Result<Option<Lsn>, SourceError> {
+        // Only flushed WAL can be searched.
+        let slot = database.slot_facts(name).await?;
+        let flushed = slot.and_then(|slot| slot.server_lsn);
+        if self.config.source.messages.is_none() {
+            return Ok(flushed);
+        }
+        if self.config.expects_messages() || self.has_found_message {
+            return Ok(None);
+        }
+
+        let mut held = self.config.source.options.clone();
+        held.slot = name.clone();
+        let count = database.count_waiting_events(&held).await;
+        database.limit_statements(Duration::ZERO).await?;
+
+        let count = count.unless_refused()?.flatten();
+        if count > Some(0) {
+            tracing::info!(
+                "Replication slot {name} keeps its position, because a logical decoding message is waiting in it."
+            );
+            self.has_found_message = true;
+        }
+        Ok(flushed.filter(|_| count == Some(0)))
     }
 
     /// Returns whether every outbox was created after the held position, and has been published from

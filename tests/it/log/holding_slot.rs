@@ -29,7 +29,7 @@ pub(super) async fn slots(database: &TestDatabase) -> Option<String> {
 }
 
 /// Waits until a holding slot has passed everything that was written so far.
-async fn wait_for_advance(database: &TestDatabase, slot: &str) {
+pub(super) async fn wait_for_advance(database: &TestDatabase, slot: &str) {
     let has_passed = format!(
         "SELECT max(1)::text FROM pg_replication_slots WHERE slot_name = '{}' AND confirmed_flush_lsn >= '{}'",
         holding_slot_of(database, slot).await,
