@@ -12,7 +12,8 @@ const OPT_OUT: &str = "if no consumer needs them, set message.prefix.exclude.lis
 
 /// Checks that a message could be delivered. `earlier` has the findings about everything else.
 ///
-/// Most databases have no messages, so a failure is only a warning, unless the file lists prefixes.
+/// Most databases have no messages, so a failure is only a warning, unless the file lists prefixes
+/// or writes messages itself.
 pub(crate) async fn check_messages(config: &PostgresSettings, earlier: &[Finding]) -> Vec<Finding> {
     if !config.has_unrouted_messages() || earlier.iter().any(Finding::is_failure) {
         return Vec::new();
@@ -23,13 +24,19 @@ pub(crate) async fn check_messages(config: &PostgresSettings, earlier: &[Finding
         None => check_destination(config, earlier).await,
     };
     let finding = finding.map(|finding| {
-        if config.expects_messages() {
+        if config.expects_messages() || has_heartbeat_messages(config) {
             finding
         } else {
             make_optional(finding)
         }
     });
     Vec::from_iter(finding)
+}
+
+fn has_heartbeat_messages(config: &PostgresSettings) -> bool {
+    let heartbeat = config.heartbeat.as_ref();
+    let action = heartbeat.and_then(|heartbeat| heartbeat.action.as_ref());
+    action.is_some_and(|sql| sql.to_lowercase().contains("pg_logical_emit_message"))
 }
 
 fn check_translation(config: &PostgresSettings) -> Option<Finding> {

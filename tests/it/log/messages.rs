@@ -1,6 +1,7 @@
 //! Events that are written with `pg_logical_emit_message`, for the router or beside change events.
 
-use crate::support::database::TestDatabase;
+use super::holding_slot::wait_for_advance;
+use crate::support::database::{OUTBOX_DDL, TestDatabase};
 use crate::support::outboxd::{Setup, State};
 use crate::support::proxy::Proxy;
 use crate::support::services::Services;
@@ -273,7 +274,7 @@ fn change_event_setup(database: &TestDatabase) -> Setup {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unusable_message_topic_fails_check_only_if_prefixes_are_listed() {
+async fn unusable_message_topic_fails_check_only_if_messages_are_expected() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let table_topic = format!("{}.public.outbox", database.name);
     topic::create(&database.services.kafka, &table_topic, 1).await;
@@ -293,6 +294,14 @@ async fn unusable_message_topic_fails_check_only_if_prefixes_are_listed() {
 
     setup.connector.remove("message.prefix.exclude.list");
     setup.set("message.prefix.include.list", "audit");
+    setup.run_command("check", &[]).assert_exit(1, &[&problem]);
+
+    setup.connector.remove("message.prefix.include.list");
+    setup.set("heartbeat.interval.ms", "10000");
+    let action = "SELECT pg_logical_emit_message(false, 'heartbeat', '')";
+    setup.set("heartbeat.action.query", action);
+    let heartbeats = format!("__debezium-heartbeat.{}", database.name);
+    topic::create(&database.services.kafka, &heartbeats, 1).await;
     setup.run_command("check", &[]).assert_exit(1, &[&problem]);
 }
 
@@ -335,4 +344,24 @@ async fn message_that_a_transform_rejects_waits_until_its_prefix_is_excluded() {
     assert_eq!(topic::count(&database.services.kafka, &table_topic), 1);
     assert_eq!(outboxd.unsent_events("other_message").await, 1.0);
     assert_eq!(outboxd.stop().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn message_from_before_the_first_table_is_sent() {
+    let database = TestDatabase::empty(Services::shared()).await;
+    let publication = format!("CREATE PUBLICATION {} FOR ALL TABLES", database.name);
+    database.execute(&publication).await;
+    let setup = change_event_setup(&database);
+    let outboxd = setup.spawn();
+    outboxd.wait_for_cause("table_awaited").await;
+    wait_for_advance(&database, &database.name).await;
+
+    database.execute(&emit_sql(true, "early", "claim", 1)).await;
+    outboxd.wait_for_log("keeps its position").await;
+    database.execute(OUTBOX_DDL).await;
+    outboxd.wait_until_reading().await;
+    database.wait_for_confirmed_lsn().await;
+
+    let messages = format!("{}.message", database.name);
+    assert_eq!(topic::count(&database.services.kafka, &messages), 1);
 }
