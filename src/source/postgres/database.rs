@@ -49,6 +49,7 @@ use shared_backend::SharedBackend;
 
 pub(super) use repeated::array_text;
 pub(super) use requests::{TextRows, only_row};
+pub(super) use shared_backend::Pinger;
 
 /// An ordinary SQL session for inspecting and preparing the server. Closed on drop.
 pub struct Database {

@@ -4,6 +4,8 @@ use super::mapping::{MappedTable, Shape, sent};
 use crate::support::eventually;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::pgbouncer::PgBouncer;
+use crate::support::proxy::Proxy;
+use crate::support::statement_filter::{Loss, StatementFilter};
 
 const LEASES: (&str, &str) = ("lease.table", "public.outboxd_leases");
 
@@ -141,4 +143,29 @@ async fn lease_is_not_claimed_while_an_instance_holds_locks() {
     deliver(&table, "a2").await;
     assert_eq!(pooled.stop().await, 0);
     assert_eq!([sent(&direct), sent(&pooled)], ["a1", "a2"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn server_ends_a_reader_that_has_gone_silent_in_front_of_the_pooler() {
+    let table = MappedTable::create(Shape::Sequence, &[LEASES]).await;
+    table.insert("a1").await;
+    let pooler = start_pooler(&table, 2).await;
+    let proxy = Proxy::with_postgres_target(pooler.port()).await;
+    let filter = StatementFilter::default();
+    filter.silence_once(Loss::Response, |sql| sql.contains("DECLARE outboxd_rows"));
+    proxy.set_filter(filter);
+
+    let mut setup = pooled_setup(&table, &pooler);
+    setup.use_database_proxy(&proxy);
+    let _replay = setup.spawn_command("replay", &["--all"]);
+    let is_locked = "SELECT max(1)::text FROM pg_locks JOIN pg_stat_activity USING (pid)
+                     WHERE relation = 'outbox'::regclass AND datname = current_database()
+                       AND query ~ 'DECLARE outboxd_rows' AND state = 'idle in transaction'";
+    eventually("the reader has its lock", async || {
+        table.database.query_text(is_locked).await
+    })
+    .await;
+
+    let migration = "SET LOCAL lock_timeout = '60s'; ALTER TABLE outbox ADD note text";
+    table.database.execute(migration).await;
 }

@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use futures_util::FutureExt;
+use futures_util::{FutureExt, TryStreamExt};
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
+use tokio_postgres::Client;
 use tokio_postgres::types::{ToSql, Type};
 
 use super::Database;
@@ -42,6 +43,27 @@ pub(super) enum BackendTransaction {
 /// The exclusive right to send a request.
 pub(super) type Turn = OwnedMutexGuard<BackendTransaction>;
 
+/// Sends empty queries between a session's requests, from another task.
+pub(in crate::source::postgres) struct Pinger {
+    client: Arc<Client>,
+    turns: Option<Arc<tokio::sync::Mutex<BackendTransaction>>>,
+}
+
+impl Pinger {
+    /// Sends a query, and returns the wait for its answer. Returns `None` if the connection is lost, or
+    /// another request has the turn.
+    pub(in crate::source::postgres) async fn ping(&self) -> Option<impl Future<Output = ()>> {
+        let turn = self.turns.clone().map(|turns| turns.try_lock_owned());
+        let turn = turn.transpose().ok()?;
+        let response = self.client.simple_query_raw("").await.ok()?;
+
+        Some(async move {
+            let _ = response.try_collect::<Vec<_>>().await;
+            drop(turn);
+        })
+    }
+}
+
 impl SharedBackend {
     fn settings_statement(&self) -> String {
         let settings = self.settings.lock();
@@ -68,6 +90,21 @@ impl Database {
         let settings = settings.iter().map(|(name, it)| (*name, (*it).to_owned()));
         shared.settings.lock().extend(settings);
         Ok(())
+    }
+
+    /// Leaves a setting to each transaction, whose `SET LOCAL` the next request would otherwise undo.
+    pub(in crate::source::postgres) fn stop_repeating(&self, setting: &str) {
+        if let Some(shared) = &self.shared {
+            shared.settings.lock().remove(setting);
+        }
+    }
+
+    pub(in crate::source::postgres) fn pinger(&self) -> Pinger {
+        let shared = self.shared.as_ref();
+        Pinger {
+            client: Arc::clone(&self.client),
+            turns: shared.map(|shared| Arc::clone(&shared.transaction)),
+        }
     }
 
     /// Opens a transaction that lasts until [`commit`](Self::commit). `mode` follows `BEGIN`, and

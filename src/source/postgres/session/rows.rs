@@ -30,9 +30,10 @@ use series::Series;
 
 const CURSOR: &str = "outboxd_rows";
 const OPERATION: &str = "reading the outbox table's rows";
-/// A result stays unread while the broker is slow. With `tcp_user_timeout`, the server would take
-/// that for a lost client. Only a transaction that may hold locks has [limits](liveness).
-const MODE: &str = "ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL tcp_user_timeout = 0";
+/// A result stays unread while the broker is slow, which the server would take for a lost client. Only
+/// a transaction that may hold locks has [limits](liveness).
+const MODE: &str = "ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL tcp_user_timeout = 0; \
+                    SET LOCAL idle_in_transaction_session_timeout = 0";
 
 /// A reader for stored outbox rows. It returns them in the stream's format, from one consistent
 /// snapshot.
@@ -65,21 +66,21 @@ impl RowReader {
         session
             .set(&[TEXT_FORMAT, NO_TIMEOUTS, &stable_order].concat())
             .await?;
+        session.stop_repeating("idle_in_transaction_session_timeout");
+
         let mut mode = MODE.to_owned();
         if let Some(snapshot) = snapshot {
             mode += &format!("; SET TRANSACTION SNAPSHOT {}", escape_literal(snapshot));
         }
 
-        // A pooler's connection to the server says nothing about ours.
-        let state = Arc::new(ReaderState::default());
-        let mut task = JoinSet::new();
-        if !session.has_shared_backend() {
-            mode += &format!("; {SILENCE_LIMITS}");
-            state.has_limits.store(true, Ordering::Relaxed);
-            task.spawn(keep_alive(Arc::clone(&session.client), Arc::clone(&state)));
-        }
-
+        mode += &format!("; {SILENCE_LIMITS}");
         session.begin("starting to read rows", Some(&mode)).await?;
+
+        let state = Arc::new(ReaderState::default());
+        state.has_limits.store(true, Ordering::Relaxed);
+        let mut task = JoinSet::new();
+        task.spawn(keep_alive(session.pinger(), Arc::clone(&state)));
+
         Ok(Self {
             session,
             state,
@@ -101,10 +102,8 @@ impl RowReader {
 
         if self.is_suspended.swap(false, Ordering::Relaxed) {
             self.session.begin(OPERATION, Some(MODE)).await?;
-            self.on_transaction_end();
         }
-        let can_be_limited = !self.session.has_shared_backend();
-        if can_be_limited && !self.state.has_limits.swap(true, Ordering::Relaxed) {
+        if !self.state.has_limits.swap(true, Ordering::Relaxed) {
             self.session.execute(OPERATION, SILENCE_LIMITS).await?;
         }
         Ok(&self.session)
@@ -290,6 +289,7 @@ impl RowReader {
         let session = self.idle_session().await?;
         if session.has_shared_backend() && !self.has_open_scan.load(Ordering::Relaxed) {
             self.is_suspended.store(true, Ordering::Relaxed);
+            self.on_transaction_end();
             return session.commit(OPERATION).await;
         }
         // In a single request, so that a pooler leaves the session on the backend with the cursor.

@@ -11,9 +11,9 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
-use tokio_postgres::{Client, SimpleQueryRow};
+use tokio_postgres::SimpleQueryRow;
 
-use crate::source::postgres::database::TextRows;
+use crate::source::postgres::database::{Pinger, TextRows};
 use crate::source::table::FetchSize;
 
 /// This is a quarter of the time in [`SILENCE_LIMITS`](crate::source::postgres::settings::SILENCE_LIMITS).
@@ -28,8 +28,8 @@ pub(super) struct ReaderState {
     pub(super) has_limits: AtomicBool,
 }
 
-/// Shows the server regularly that the reader is alive, until the connection is lost.
-pub(super) async fn keep_alive(client: Arc<Client>, state: Arc<ReaderState>) {
+/// Shows the server regularly that the reader is alive. Never returns.
+pub(super) async fn keep_alive(pinger: Pinger, state: Arc<ReaderState>) {
     loop {
         sleep(PING_INTERVAL).await;
         if !state.has_limits.load(Ordering::Relaxed) {
@@ -42,15 +42,12 @@ pub(super) async fn keep_alive(client: Arc<Client>, state: Arc<ReaderState>) {
             *unread_rows = Some(read_ahead(rows, FetchSize::MAX_BYTES).await);
         }
         // This only sends the request. It must precede the next `FETCH`, whose rows may stay unread.
-        let Ok(response) = client.simple_query_raw("").await else {
-            return;
-        };
+        let answer = pinger.ping().await;
         drop(unread_rows);
 
         // No ping follows an unanswered one, so silence in either direction ends the session.
-        let mut response = Box::pin(response);
-        if !matches!(response.next().await, Some(Ok(_))) {
-            return;
+        if let Some(answer) = answer {
+            answer.await;
         }
     }
 }
