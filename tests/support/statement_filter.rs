@@ -1,5 +1,5 @@
 //! Records the statements that outboxd sends to a proxy or a mock, and decides which are refused,
-//! and at which a proxy for PostgreSQL goes silent.
+//! and at which a proxy goes silent. On MySQL, that can only be the request that prepares a statement.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 

@@ -3,6 +3,8 @@
 use super::polling::{EVENT, Polled, both_servers};
 use crate::support::mysql::{Outbox, Server};
 use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::proxy::{Framing, Proxy};
+use crate::support::statement_filter::{Loss, StatementFilter};
 
 const RANDOM_ID: &str = "INSERT(SHA2(n, 256), 33, 32, '')";
 const VERSION_7_ID: &str = "CONCAT('019b7a3c-5e1', n, '-7c3a-9f00-3c1d2e4f5a6b')";
@@ -119,6 +121,26 @@ async fn stored_rows_follow_a_date_and_a_time_rather_than_assigned_numbers() {
         table.wait_until_marked().await;
         assert_eq!(table.sent(), "1 2 3 4", "{time_type}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sorted_snapshot_begins_again_if_its_cursor_goes_silent() {
+    let mut outbox = read_binlog(&create_sql("outbox", RANDOM_ID, "'a'", "")).await;
+    let server = format!("127.0.0.1:{}", outbox.server.port());
+    let proxy = Proxy::with_target(&server, Framing::MySql).await;
+    let filter = StatementFilter::default();
+    filter.silence_once(Loss::Request, |sql| sql.contains("ORDER BY"));
+    proxy.set_filter(filter);
+
+    outbox.setup.set("outboxd.snapshot.order.by", "payload");
+    outbox.setup.set("database.port", &proxy.port().to_string());
+    outbox.setup.set("database.ssl.mode", "disabled");
+    let _outboxd = outbox.start().await;
+
+    let records = outbox.wait_for(4).await;
+    let sent = Vec::from_iter(records.iter().map(|record| record.value_text()));
+    assert_eq!(sent.join(" "), "1 2 3 4");
+    assert_eq!(proxy.silent_links().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

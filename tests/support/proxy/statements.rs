@@ -77,6 +77,7 @@ pub async fn forward_mysql(
     filter: &StatementFilter,
 ) -> io::Result<()> {
     const QUERY: u8 = 3;
+    const PREPARE: u8 = 22;
     let mut client = BufReader::new(client);
 
     while !client.fill_buf().await?.is_empty() {
@@ -84,6 +85,11 @@ pub async fn forward_mysql(
         let sequence = header >> 24;
         let mut body = vec![0; header as usize & 0xff_ffff];
         client.read_exact(&mut body).await?;
+
+        let is_preparation = sequence == 0 && body.first() == Some(&PREPARE);
+        if is_preparation && filter.silences(&String::from_utf8_lossy(&body)).is_some() {
+            return Err(SILENCE.into());
+        }
 
         let is_query = sequence == 0 && body.first() == Some(&QUERY);
         if is_query && filter.refuses(&String::from_utf8_lossy(&body[1..])) {

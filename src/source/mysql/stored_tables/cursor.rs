@@ -8,7 +8,9 @@ use std::io;
 use std::time::Duration;
 
 use mysql_common::constants::{Command, CursorType, StatusFlags};
+use tokio::time::timeout;
 
+use crate::source::advisory::Advisory;
 use crate::source::mysql::binlog::fields::Fields;
 use crate::source::mysql::binlog::stream::handshake;
 use crate::source::mysql::binlog::stream::socket::Exchange;
@@ -22,6 +24,8 @@ type Result<T> = std::result::Result<T, MySqlError>;
 /// The settings that the cursor's session takes from that of the rows.
 const SHARED_SETTINGS: &str = "DATABASE(), @@time_zone, @@wait_timeout";
 const LISTING: &str = "listing a table's rows in order";
+/// The time without a response after which the server is asked whether it is still working.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// An open cursor, on a connection of its own. Dropping it frees the server's temporary space.
 pub(super) struct Cursor {
@@ -34,8 +38,8 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    /// Runs a query whose values are all strings, as `session` would. This has no time limit,
-    /// because each attempt at a large table would fail alike.
+    /// Runs a query whose values are all strings, as `session` would. This has no time limit while
+    /// the server works, because each attempt at a large table would fail alike.
     pub(super) async fn open(
         options: &MySqlOptions,
         session: &Connection,
@@ -43,15 +47,41 @@ impl Cursor {
     ) -> Result<Self> {
         let options = login::current_options(options)?;
         let connecting = Box::pin(connect_like(session, &options));
+        let (exchange, thread) = login::within_timeout(&options, connecting).await?;
         let mut cursor = Self {
-            exchange: login::within_timeout(&options, connecting).await?,
+            exchange,
             statement: [0; 4],
             columns: 0,
             server: login::address(&options),
             timeout: options.query_timeout,
         };
 
-        let outcome = cursor.execute(query).await;
+        // A proxy can report an id that the server does not know.
+        let is_watched = is_working(session, thread).await?.is_some();
+        let outcome = {
+            let mut executing = Box::pin(cursor.execute(query));
+            let mut idle_checks = 0;
+            loop {
+                if let Ok(outcome) = timeout(CHECK_INTERVAL, &mut executing).await {
+                    break outcome;
+                }
+                if !is_watched || is_working(session, thread).await? == Some(true) {
+                    idle_checks = 0;
+                    continue;
+                }
+
+                // The first time, the response may be on its way.
+                idle_checks += 1;
+                if idle_checks > 1 {
+                    let source = io::ErrorKind::TimedOut.into();
+                    break Err(MySqlError::from_io(
+                        &login::address(&options),
+                        LISTING,
+                        source,
+                    ));
+                }
+            }
+        };
         outcome.map_err(while_listing).map(|()| cursor)
     }
 
@@ -89,13 +119,13 @@ impl Cursor {
         count: usize,
         visitor: impl FnMut(TextRow) + Send,
     ) -> Result<bool> {
-        let timeout = self.timeout;
+        let limit = self.timeout;
         let fetching = self.receive_rows(count, visitor);
-        if timeout.is_zero() {
+        if limit.is_zero() {
             return fetching.await.map_err(while_listing);
         }
 
-        let Ok(outcome) = tokio::time::timeout(timeout, fetching).await else {
+        let Ok(outcome) = timeout(limit, fetching).await else {
             let source = io::ErrorKind::TimedOut.into();
             return Err(MySqlError::from_io(&self.server, LISTING, source));
         };
@@ -131,8 +161,9 @@ impl Cursor {
     }
 }
 
-/// Opens a session on the same server as another one, in which a query has the same result.
-async fn connect_like(session: &Connection, options: &MySqlOptions) -> Result<Exchange> {
+/// Opens a session on the same server as another one, in which a query has the same result. Also
+/// returns its thread's id.
+async fn connect_like(session: &Connection, options: &MySqlOptions) -> Result<(Exchange, u64)> {
     let select_server = if session.server().is_mariadb {
         "SELECT @@GLOBAL.server_id"
     } else {
@@ -141,7 +172,7 @@ async fn connect_like(session: &Connection, options: &MySqlOptions) -> Result<Ex
     let sql = format!("{select_server}, {SHARED_SETTINGS}");
     let rows = session.query(&sql).await?;
     let setting = |index| rows.first().and_then(|row| row.text(index));
-    let (Some(server), Some(zone), Some(timeout)) = (setting(0), setting(2), setting(3)) else {
+    let (Some(server), Some(zone), Some(idle_limit)) = (setting(0), setting(2), setting(3)) else {
         return Err(invalid("a setting"));
     };
 
@@ -158,14 +189,24 @@ async fn connect_like(session: &Connection, options: &MySqlOptions) -> Result<Ex
         exchange.execute(statement).await?;
     }
     let zone = literal(zone);
-    let settings = format!("SET SESSION time_zone = {zone}, wait_timeout = {timeout}");
+    let settings = format!("SET SESSION time_zone = {zone}, wait_timeout = {idle_limit}");
     exchange.execute(&settings).await?;
     if let Some(database) = setting(1) {
         exchange
             .execute(&format!("USE {}", quote(database)))
             .await?;
     }
-    Ok(exchange)
+
+    let thread = exchange.select("SELECT CONNECTION_ID()").await?;
+    Ok((exchange, thread.parse().map_err(|_| invalid("a thread"))?))
+}
+
+/// Returns whether one of the account's threads is running a command, unless the server does not show it.
+async fn is_working(session: &Connection, thread: u64) -> Result<Option<bool>> {
+    let sql = format!("SELECT COMMAND FROM information_schema.PROCESSLIST WHERE ID = {thread}");
+    let rows = session.query(&sql).await.unless_refused()?;
+    let row = rows.iter().flatten().next();
+    Ok(row.map(|row| row.text(0) != Some("Sleep")))
 }
 
 /// Returns the ID and the number of columns of a prepared statement that has no parameters.
