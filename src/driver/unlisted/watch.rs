@@ -1,7 +1,6 @@
 //! Watches the unlisted tables while a connector runs.
 
 use std::collections::HashMap;
-use std::mem::replace;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -11,7 +10,7 @@ use crate::clock;
 use crate::config::Connector;
 use crate::model::finding::Finding;
 use crate::model::{Cause, TableName, scale_check_interval};
-use crate::ops::ConnectorStatus;
+use crate::ops::{ConnectorStatus, Standing};
 use crate::source::advisory::unchecked;
 
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -20,6 +19,8 @@ const SHORT_INTERVAL: Duration = Duration::from_secs(10);
 /// The shortest pause as a multiple of a search's duration, which grows with the number of tables.
 const PAUSE_FACTOR: u32 = 20;
 const MAX_PAUSE: Duration = Duration::from_secs(300);
+/// The number of searches in a row that must fail for a warning.
+const FAILURES_TO_REPORT: u32 = 3;
 
 /// Keeps the connector's problems about unlisted tables up to date. Never returns.
 pub(in crate::driver) async fn watch_unlisted_tables<T>(
@@ -32,13 +33,15 @@ pub(in crate::driver) async fn watch_unlisted_tables<T>(
 
     let mut history = InsertHistory::default();
     let mut logged = Vec::new();
-    let mut has_logged_failure = false;
+    let mut failures = 0_u32;
     loop {
         let started_at = clock::now();
         let mut pause = scale_check_interval(INTERVAL);
 
         match find_tables(source).await {
             Ok(mut tables) => {
+                failures = 0;
+                status.set_standing_problems(Cause::CheckFailing, Vec::new());
                 history.update(&mut tables);
                 report(to_findings(&tables), &mut logged, status);
 
@@ -48,10 +51,14 @@ pub(in crate::driver) async fn watch_unlisted_tables<T>(
                 let cost = clock::elapsed(started_at) * PAUSE_FACTOR;
                 pause = pause.max(scale_check_interval(cost.min(MAX_PAUSE)));
             }
-            // The problems stay as they are. If the database is away, the relay reports that.
+            // The relay itself reports a database that is away.
+            Err(_) if status.standing() != Standing::Delivering => {}
             Err(error) => {
-                if !replace(&mut has_logged_failure, true) {
-                    tracing::info!("{}.", unchecked(SUBJECT, &error));
+                failures = failures.saturating_add(1);
+                if failures == FAILURES_TO_REPORT {
+                    let detail = unchecked(SUBJECT, &error).to_string();
+                    tracing::warn!("{detail}.");
+                    status.set_standing_problems(Cause::CheckFailing, vec![detail]);
                 }
             }
         }

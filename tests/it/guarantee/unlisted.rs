@@ -5,7 +5,9 @@ use super::source::PositionStore::{Table, Topic};
 use super::source::{Binlog, ChangeTables, Publication, Source, Wal};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
+use crate::support::proxy::Proxy;
 use crate::support::services::Services;
+use crate::support::statement_filter::StatementFilter;
 use crate::support::{eventually, topic};
 
 const LIST: &str = "table.include.list";
@@ -92,6 +94,29 @@ async fn child_table_pages_for_polling_until_it_is_ignored() {
     let mut setup = Setup::new(&database);
     setup.use_polling();
     child_table_pages_until_it_is_ignored(&database, setup, LIST).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn search_that_keeps_failing_is_a_problem_until_it_succeeds() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let proxy = Proxy::with_postgres_target(database.services.pg_port).await;
+    let filter = StatementFilter::default();
+    filter.refuse(|sql| sql.contains("c.relispartition, pn.nspname"));
+    proxy.set_filter(filter.clone());
+
+    let mut setup = Setup::new(&database);
+    setup.use_database_proxy(&proxy);
+    let outboxd = setup.start().await;
+    outboxd
+        .wait_for_problem("check_failing", "unlisted tables")
+        .await;
+
+    filter.reset();
+    eventually("the problem ends", async || {
+        let (_, metrics) = outboxd.get("/metrics").await;
+        (!metrics.contains(r#"cause="check_failing""#)).then_some(())
+    })
+    .await;
 }
 
 async fn child_table_pages_until_it_is_ignored(
