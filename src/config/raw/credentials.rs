@@ -28,8 +28,12 @@ const PEERS: [&[&str]; 8] = [
 const ADDRESS_MARKERS: &str = "connection.string encrypt endpoint host instance mechanism \
                                namespace partner port protocol proxy server ssl tls trust url";
 
-/// The ends of the names of the options whose servers are alternatives to each other.
-const SERVER_LISTS: [&str; 3] = ["bootstrap.servers", ".hostname", ".failoverPartner"];
+/// The options whose database servers are alternatives to each other.
+const DATABASE_HOSTS: [&str; 3] = [
+    "database.hostname",
+    "database.failoverPartner",
+    "driver.failoverPartner",
+];
 
 /// An option of a peer.
 struct PeerOption<'r> {
@@ -123,15 +127,17 @@ fn classify(key: &str) -> Option<(&'static [&'static str], &str)> {
     }
 }
 
-/// Returns whether the password in a JAAS configuration or a URL comes from a config provider.
+/// Returns whether the password in a JAAS configuration, a URL or `user:password` comes from a config provider.
 fn has_placeholder_password(text: &str) -> bool {
     text.match_indices("${").any(|(start, _)| {
         let (before, rest) = text.split_at(start);
         let after = rest.split_once('}').map_or("", |(_, after)| after);
 
-        let is_in_jaas = before.ends_with("password=\"") && after.starts_with('"');
-        let is_in_url = before.ends_with(':') && after.starts_with('@');
-        is_in_jaas || is_in_url
+        let name = before.trim_end_matches(['"', '\'']).to_ascii_lowercase();
+        let is_in_jaas = (name.ends_with("password=") || name.ends_with("secret="))
+            && after.starts_with(['"', '\'', ';', ' ']);
+        let is_after_user = before.ends_with(':') && (after.is_empty() || after.starts_with('@'));
+        is_in_jaas || is_after_user
     })
 }
 
@@ -147,10 +153,8 @@ fn list_servers<'c>(
     let ports = ports.into_iter().flat_map(|ports| ports.split(','));
     let mut ports = ports.map(str::trim);
 
-    let is_alternative = |other: &str| {
-        other == key
-            || is_database && (other == "database.hostname" || other.ends_with(".failoverPartner"))
-    };
+    let is_alternative =
+        |other: &str| other == key || is_database && DATABASE_HOSTS.contains(&other);
     let lists = config.iter().filter(|(other, _)| is_alternative(other));
     let hosts = lists.flat_map(|(_, hosts)| hosts.split(','));
     hosts.map(|host| (host.trim(), ports.next())).collect()
@@ -158,7 +162,7 @@ fn list_servers<'c>(
 
 /// Returns whether a change of this option leaves the connector with servers that it had already.
 fn keeps_servers(stored: &SubmittedConfig, changed: &SubmittedConfig, key: &str) -> bool {
-    let is_list = SERVER_LISTS.iter().any(|end| key.ends_with(end));
+    let is_list = key.ends_with("bootstrap.servers") || DATABASE_HOSTS.contains(&key);
     let servers = list_servers(changed, key);
     // Without any server, a default would apply.
     is_list && !servers.is_empty() && servers.is_subset(&list_servers(stored, key))

@@ -476,6 +476,11 @@ fn stored_secret_follows_no_change_of_its_address() {
         (PASSWORD, "database.sslmode=disable", true),
         (PASSWORD, "connector.class=MySqlConnector", true),
         (two_ports, "database.hostname=b,a", true),
+        (
+            "database.password=p x.failoverPartner=b",
+            "database.hostname=b",
+            true,
+        ),
         (JAAS, BROKERS, true),
         (JAAS, "admin.override.bootstrap.servers=k", true),
         ("admin.override.sasl.password=p", BROKERS, true),
@@ -499,6 +504,16 @@ fn stored_secret_follows_no_change_of_its_address() {
         (PASSWORD, BROKERS, false),
         (JAAS, "database.port=1", false),
         (placeholder, BROKERS, false),
+        (
+            "producer.override.sasl.jaas.config=M~required~clientSecret='${env:S}';",
+            BROKERS,
+            false,
+        ),
+        (
+            "value.converter.basic.auth.user.info=${env:U}:${env:P}",
+            "value.converter.proxy.host=r",
+            false,
+        ),
         (two_hosts, "database.hostname=b,a", false),
         (two_hosts, "database.hostname=b", false),
         (
