@@ -165,7 +165,7 @@ pub(super) fn explain_raw(
                     &raw,
                     &ignored_entry.key,
                     &ignored_entry.entry,
-                    is_understood(ignored_entry.status, row),
+                    is_understood(&ignored_entry.key, ignored_entry.status, row),
                 ),
                 origin: ignored_entry.entry.origin().to_string(),
                 status: ignored_entry.status,
@@ -256,9 +256,10 @@ fn explain_entry(
         }
         None => String::new(),
     };
+    let is_understood = is_understood(key, status, row) && !transforms.is_unchecked_key(key);
     ExplainedProperty {
         key: display_key,
-        value: masked_value(raw, key, entry, is_understood(status, row)),
+        value: masked_value(raw, key, entry, is_understood),
         origin: entry.origin().to_string(),
         status,
         why: reason,

@@ -23,6 +23,9 @@ use super::text::is_quoted;
 use crate::convert::{Expansion, NullMembers};
 use crate::router::{ChainError, ChainStep, Condition, Transform, TransformChain, ValueKind};
 
+/// The options that every transform has.
+const COMMON_OPTIONS: [&str; 3] = ["type", "predicate", "negate"];
+
 /// The options of `ActivateTracingSpan`, which the event router has too.
 pub(super) const TRACING_KEYS: [&str; 4] = [
     "tracing.span.context.field",
@@ -237,12 +240,23 @@ impl Transforms {
     /// Returns whether the key needs no further check, because it is a valid option of another
     /// transform or predicate, or belongs to one whose options are not checked.
     pub(super) fn is_known_key(&self, key: &str) -> bool {
-        key.match_indices('.').any(|(dot, _)| {
-            let common_options = ["type", "predicate", "negate"];
+        let mut owners = self.find_owners(key);
+        owners.any(|(keys, name)| {
+            keys.is_none_or(|keys| keys.contains(&name) || COMMON_OPTIONS.contains(&name))
+        })
+    }
+
+    /// Returns whether the key belongs to a transform or predicate whose options are not checked.
+    pub(super) fn is_unchecked_key(&self, key: &str) -> bool {
+        let mut owners = self.find_owners(key);
+        owners.any(|(keys, name)| keys.is_none() && !COMMON_OPTIONS.contains(&name))
+    }
+
+    /// Returns the options of each transform or predicate whose prefix the key has, and the rest of the key.
+    fn find_owners<'k>(&self, key: &'k str) -> impl Iterator<Item = (KnownOptions, &'k str)> {
+        key.match_indices('.').filter_map(|(dot, _)| {
             let (prefix, name) = key.split_at(dot + 1);
-            self.known_options.get(prefix).is_some_and(|keys| {
-                keys.is_none_or(|keys| keys.contains(&name) || common_options.contains(&name))
-            })
+            Some((*self.known_options.get(prefix)?, name))
         })
     }
 }

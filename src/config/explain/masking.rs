@@ -18,9 +18,14 @@ const PUBLIC_SUFFIXES: [&str; 5] = [
 
 /// Returns whether outboxd knows what a property's value means, and so whether it is a secret. An option
 /// that is only known by its prefix, such as one for Java's driver, can be anything.
-pub(super) fn is_understood(status: PropertyStatus, row: Option<&OptionRow>) -> bool {
+pub(super) fn is_understood(key: &str, status: PropertyStatus, row: Option<&OptionRow>) -> bool {
+    // The built-in config providers only take lists of what they may expose.
+    let is_foreign_parameter = key.starts_with("config.providers.")
+        && key.contains(".param.")
+        && !key.contains(".param.allow");
+
     match status {
-        PropertyStatus::Honoured => true,
+        PropertyStatus::Honoured => !is_foreign_parameter,
         PropertyStatus::Refused | PropertyStatus::Unknown => false,
         PropertyStatus::Better | PropertyStatus::NoEffect | PropertyStatus::Overridden => {
             row.is_some_and(|row| !row.key.ends_with('*'))

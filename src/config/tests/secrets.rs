@@ -82,3 +82,20 @@ fn explain_masks_what_it_does_not_understand() {
         );
     }
 }
+
+#[test]
+fn explain_masks_the_options_of_unknown_classes() {
+    let fixture = ConfigFixture::minimal(&[
+        ("transforms", "encrypt,outbox"),
+        ("transforms.encrypt.type", "com.example.Encrypt"),
+        ("transforms.encrypt.cipher", "hunter2"),
+    ]);
+    let provider = "config.providers=vault\nconfig.providers.vault.class=com.example.Vault\n\
+                    config.providers.vault.param.role=hunter2";
+
+    let output = format!("{:?}", explain_fixture(&fixture.worker(provider)));
+    assert!(
+        output.contains("encrypt.cipher") && !output.contains("hunter2"),
+        "{output}"
+    );
+}
