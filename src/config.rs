@@ -68,7 +68,7 @@ pub use options::rows::OPTIONS;
 pub use origin::{Layer, Origin};
 pub(crate) use raw::credentials::find_new_address;
 pub(crate) use raw::overrides::is_secret_override;
-pub(crate) use raw::tls_signs::DatabaseTlsOptions;
+pub(crate) use raw::tls_signs::{DatabaseTlsOptions, to_driver_name};
 pub use report::{ConfigErrors, ConfigFinding};
 pub(crate) use resolve::cleanup::parse_duration;
 pub(crate) use resolve::mysql::MySqlUrl;

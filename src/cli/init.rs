@@ -177,7 +177,7 @@ impl InitArgs {
         let config = config.map_err(|it| usage_error(it.to_string().replace("--set: ", "")))?;
         let tls_modes = tls::list_modes_to_try(url.dialect, &url.tls, &self.overrides);
         let (connected, topics) = tokio::join!(
-            connection::connect(&config, url, tls_modes),
+            connection::connect(&config, url, &tls_modes),
             evidence::list_topics(&config, self.read_records)
         );
         let (surveyor, tls_mode) =

@@ -8,7 +8,7 @@
 mod tests;
 
 /// libpq's variables. Without `PG`, each has the name of a parameter.
-const POSTGRES_VARIABLES: [&str; 7] = [
+const POSTGRES_VARIABLES: [&str; 10] = [
     "PGSSLMODE",
     "PGREQUIRESSL",
     "PGCHANNELBINDING",
@@ -16,6 +16,9 @@ const POSTGRES_VARIABLES: [&str; 7] = [
     "PGSSLROOTCERT",
     "PGSSLCERT",
     "PGSSLKEY",
+    "PGSSLCRL",
+    "PGSSLCRLDIR",
+    "PGGSSENCMODE",
 ];
 
 /// The protection of a connection, from the weakest to the strongest.
@@ -109,6 +112,14 @@ impl TlsSign {
             | "channelbinding" => Some(Self::Minimum(TlsMode::VerifyCa)),
             "sslverifyidentity" => Some(Self::Minimum(TlsMode::VerifyIdentity)),
             "sslfactory" if word.ends_with("nonvalidatingfactory") => Some(Self::NonValidating),
+            // Java's other factories verify the server, except for the one that follows the mode.
+            "sslfactory" if !word.ends_with("libpqfactory") => {
+                Some(Self::Minimum(TlsMode::VerifyCa))
+            }
+            "url" | "jdbcurl" | "connectionstring" => {
+                let (_, query) = value.split_once('?')?;
+                TlsRequest::is_wanted_by(query).then_some(Self::Unsupported)
+            }
             "sslnegotiation" if word == "postgres" => None,
             "sslcrl" | "sslcrldir" | "gssencmode" => Some(Self::Unsupported),
             _ => Self::parse_other(&name, &word),
@@ -123,6 +134,10 @@ impl TlsSign {
         // A store's password or type means nothing without the store, and Debezium 1 configures the
         // Kafka client of its schema history under `database.history`.
         if mentions(&["password", "type", "history"]) {
+            return None;
+        }
+        // Neither `gsslib` nor `disableSslHostnameVerification` asks for anything.
+        if name.starts_with("gss") || name.starts_with("disable") {
             return None;
         }
 

@@ -55,7 +55,7 @@ pub(super) async fn connect(
     })
 }
 
-/// Connects once. `tls_mode` replaces the configured mode, which reloading the options would restore.
+/// Connects once. `tls_mode` can raise the configured mode, which reloading the options would restore.
 async fn attempt(
     config: &Connector,
     tls_mode: Option<TlsMode>,
@@ -64,7 +64,7 @@ async fn attempt(
         Connector::Postgres(config) => {
             let mut options = config.source.options.clone();
             if let Some(mode) = tls_mode {
-                options.tls.mode = postgres::SslMode::from_mode(mode);
+                options.tls.mode = options.tls.mode.max(postgres::SslMode::from_mode(mode));
                 options.renewal = None;
             }
 
@@ -87,7 +87,7 @@ async fn attempt(
         Connector::MySql(config) => {
             let mut options = config.source.options.clone();
             if let Some(mode) = tls_mode {
-                options.tls.mode = mode;
+                options.tls.mode = options.tls.mode.max(mode);
                 options.renewal = None;
             }
 

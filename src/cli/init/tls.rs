@@ -1,34 +1,35 @@
 //! Chooses the TLS modes that `init` tries, and the options that it writes for them.
 
-use crate::config::DatabaseTlsOptions;
+use crate::config::{DatabaseTlsOptions, to_driver_name};
 use crate::infer::dialect::SqlFlavour;
 use crate::infer::setting::Setting;
 use crate::tls::{TlsMode, TlsRequest};
 
-/// Returns the modes to try, the strongest first. There are none if the user has chosen one.
-/// `overrides` are the arguments of `--set`.
+/// Returns the modes to try, the strongest first. `overrides` are the arguments of `--set`.
 pub(super) fn list_modes_to_try(
     dialect: SqlFlavour,
     request: &TlsRequest,
     overrides: &[String],
-) -> &'static [TlsMode] {
+) -> Vec<TlsMode> {
     let mut request = request.clone();
     for (key, value) in overrides.iter().filter_map(|text| text.split_once('=')) {
-        if let Some(("database" | "driver", name)) = key.trim().split_once('.') {
+        if let Some(name) = to_driver_name(key.trim()) {
             // Loading the draft reports an invalid value.
             let _ = request.add(name, value);
         }
     }
 
     // SQL Server is verified by default.
-    if dialect == SqlFlavour::SqlServer || request.has_explicit_mode() {
-        return &[];
+    if dialect == SqlFlavour::SqlServer {
+        return Vec::new();
+    }
+    if request.has_explicit_mode() {
+        return Vec::from_iter(request.mode());
     }
     match request.mode() {
-        Some(TlsMode::VerifyIdentity) => &[TlsMode::VerifyIdentity],
-        Some(TlsMode::VerifyCa) => &[TlsMode::VerifyIdentity, TlsMode::VerifyCa],
-        Some(_) => &[TlsMode::VerifyIdentity, TlsMode::Required],
-        None => &[
+        Some(TlsMode::VerifyIdentity) => vec![TlsMode::VerifyIdentity],
+        Some(weakest) => vec![TlsMode::VerifyIdentity, weakest.max(TlsMode::Required)],
+        None => vec![
             TlsMode::VerifyIdentity,
             TlsMode::Required,
             TlsMode::Preferred,

@@ -64,6 +64,19 @@ pub(in crate::config) struct TlsKey<'r> {
     pub(in crate::config) alias_of: Option<&'static str>,
 }
 
+/// Returns the name by which a database's driver would know this key, unless it is for something else.
+pub(crate) fn to_driver_name(key: &str) -> Option<&str> {
+    let key = key
+        .trim_start_matches(APPLICATION)
+        .trim_start_matches("debezium.")
+        .trim_start_matches("outboxd.");
+    match key.split_once('.') {
+        Some(("database" | "driver", name)) => Some(name),
+        Some(_) => None,
+        None => key.to_ascii_lowercase().starts_with("ssl").then_some(key),
+    }
+}
+
 /// Returns what a key says about TLS to the database, if anything.
 pub(in crate::config) fn find<'r>(raw: &'r RawConfig, key: &'r str) -> Option<TlsKey<'r>> {
     let own = match raw.source().database() {
@@ -79,20 +92,14 @@ pub(in crate::config) fn find<'r>(raw: &'r RawConfig, key: &'r str) -> Option<Tl
         return None;
     }
 
-    let unprefixed = key
-        .trim_start_matches(APPLICATION)
-        .trim_start_matches("debezium.");
-    let name = unprefixed
-        .strip_prefix("database.")
-        .or(unprefixed.strip_prefix("driver."))
-        .or(unprefixed
-            .eq_ignore_ascii_case("sslmode")
-            .then_some(unprefixed))?;
+    let name = to_driver_name(key)?;
     let sign = TlsSign::parse(name, value)?;
 
     let is_own = options::find(key, Layer::Set, None)
         .is_some_and(|row| row.status == Status::Honoured && row.applies_to(raw.source()));
     let alias_of = match sign {
+        // The connector's own URL is read with its other parameters.
+        _ if is_own && name == "connection.string" => return None,
         _ if is_own => None,
         // Only the connector's own option can lower the protection.
         TlsSign::Mode(mode) if mode < TlsMode::Required => return None,

@@ -15,6 +15,8 @@ fn mode_decides_and_other_settings_imply_one() {
         ("channel_binding=prefer&gssencmode=disable", None),
         ("sslrootcert=&trustStorePassword=a", None),
         ("history.producer.ssl.truststore.location=a", None),
+        ("gsslib=gssapi&disableSslHostnameVerification=true", None),
+        ("sslfactory=a.DefaultJavaSSLFactory", Some(VerifyIdentity)),
         ("sslMode=VERIFY_IDENTITY", Some(VerifyIdentity)),
         ("ssl-mode=verify-ca", Some(VerifyCa)),
         ("ssl", Some(VerifyIdentity)),

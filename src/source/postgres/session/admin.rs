@@ -25,7 +25,7 @@ impl SourceOptions {
         url: &str,
         password: Option<SecretString>,
     ) -> Result<Self, SourceError> {
-        let (url, tls) = split_tls_request(url).map_err(|error| {
+        let (url, tls) = split_tls_request(url, &self.tls).map_err(|error| {
             SourceError::Unusable(format!("--as: {error}; correct or remove it"))
         })?;
 
@@ -103,14 +103,18 @@ impl TlsOptions {
     }
 }
 
-/// Returns the URL without its TLS parameters, and what they and libpq's variables ask for.
-fn split_tls_request(url: &str) -> Result<(String, TlsRequest), UnsupportedTls> {
+/// Returns the URL without its TLS parameters, and what they and libpq's variables ask for. No variable
+/// replaces the connector's own CA.
+fn split_tls_request(url: &str, own: &TlsOptions) -> Result<(String, TlsRequest), UnsupportedTls> {
     // A password can contain a question mark.
     let (login, location) = url.split_at(url.find('@').unwrap_or(0));
     let (address, query) = location.split_once('?').unwrap_or((location, ""));
 
     let (request, others) = TlsRequest::from_query(query)?;
-    let request = request.with_postgres_variables(|name| std::env::var(name).ok())?;
+    let request = request.with_postgres_variables(|name| match (name, &own.authorities) {
+        ("PGSSLROOTCERT", Authorities::File(_)) => None,
+        _ => std::env::var(name).ok(),
+    })?;
     let separator = if others.is_empty() { "" } else { "?" };
     Ok((format!("{login}{address}{separator}{others}"), request))
 }
