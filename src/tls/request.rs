@@ -118,7 +118,10 @@ impl TlsSign {
             }
             "url" | "jdbcurl" | "connectionstring" => {
                 let (_, query) = value.split_once('?')?;
-                TlsRequest::is_wanted_by(query).then_some(Self::Unsupported)
+                match TlsRequest::from_query(query) {
+                    Ok((url, _)) => url.mode().filter(|_| url.is_encrypted()).map(Self::Minimum),
+                    Err(_) => Some(Self::Unsupported),
+                }
             }
             "sslnegotiation" if word == "postgres" => None,
             "sslcrl" | "sslcrldir" | "gssencmode" => Some(Self::Unsupported),

@@ -127,18 +127,25 @@ fn classify(key: &str) -> Option<(&'static [&'static str], &str)> {
     }
 }
 
-/// Returns whether the password in a JAAS configuration, a URL or `user:password` comes from a config provider.
+/// Returns whether each password in a JAAS configuration, a URL or `user:password` comes from a config provider.
 fn has_placeholder_password(text: &str) -> bool {
-    text.match_indices("${").any(|(start, _)| {
-        let (before, rest) = text.split_at(start);
-        let after = rest.split_once('}').map_or("", |(_, after)| after);
+    let text = text.to_ascii_lowercase();
+    let named = ["password=", "secret="].map(|name| text.split(name).skip(1));
+    let mut passwords = Vec::from_iter(named.into_iter().flatten());
 
-        let name = before.trim_end_matches(['"', '\'']).to_ascii_lowercase();
-        let is_in_jaas = (name.ends_with("password=") || name.ends_with("secret="))
-            && after.starts_with(['"', '\'', ';', ' ']);
-        let is_after_user = before.ends_with(':') && (after.is_empty() || after.starts_with('@'));
-        is_in_jaas || is_after_user
-    })
+    let login = match text.split_once("://") {
+        Some((_, rest)) => rest.rsplit_once('@').map(|(login, _)| login),
+        None => passwords.is_empty().then_some(text.as_str()),
+    };
+    if let Some(login) = login {
+        // The user can be a placeholder too, which has colons of its own.
+        let user_end = login.strip_prefix("${").and_then(|_| login.find('}'));
+        let (_, rest) = login.split_at(user_end.unwrap_or(0));
+        passwords.extend(rest.split_once(':').map(|(_, password)| password));
+    }
+
+    let is_placeholder = |value: &&str| value.trim_start_matches(['"', '\'']).starts_with("${");
+    !passwords.is_empty() && passwords.iter().all(is_placeholder)
 }
 
 /// Returns the servers that a configuration lists for a peer, each with its port if the ports are a list.

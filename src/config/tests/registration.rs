@@ -477,6 +477,16 @@ fn stored_secret_follows_no_change_of_its_address() {
         (PASSWORD, "connector.class=MySqlConnector", true),
         (two_ports, "database.hostname=b,a", true),
         (
+            "outboxd.database.connection.string=mysql://a:p@db:${env:PORT}",
+            "database.hostname=b",
+            true,
+        ),
+        (
+            "outboxd.database.connection.string=db;password=p;trustStorePassword=${env:T}",
+            "database.hostname=b",
+            true,
+        ),
+        (
             "database.password=p x.failoverPartner=b",
             "database.hostname=b",
             true,

@@ -3,7 +3,7 @@
 use super::registry::check_registries;
 use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, Severity};
-use crate::model::{Fix, TopicName, advice};
+use crate::model::{Fix, NameFilter, TopicName, advice};
 use crate::relay::event::translation;
 use crate::router::{TransformChain, ValueKind};
 use crate::sink::CheckScope;
@@ -36,7 +36,10 @@ pub(crate) async fn check_messages(config: &PostgresSettings, earlier: &[Finding
 fn has_heartbeat_messages(config: &PostgresSettings) -> bool {
     let heartbeat = config.heartbeat.as_ref();
     let action = heartbeat.and_then(|heartbeat| heartbeat.action.as_ref());
-    action.is_some_and(|sql| sql.to_lowercase().contains("pg_logical_emit_message"))
+
+    // A list of prefixes may leave them out.
+    matches!(config.source.messages, Some(NameFilter::All))
+        && action.is_some_and(|sql| sql.to_lowercase().contains("pg_logical_emit_message"))
 }
 
 fn check_translation(config: &PostgresSettings) -> Option<Finding> {

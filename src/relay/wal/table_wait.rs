@@ -42,7 +42,7 @@ pub(super) struct TableWait<'c> {
     /// The holding slot's position when it was last seen without an outbox.
     held: Option<Boundary>,
     has_begun: bool,
-    has_found_message: bool,
+    may_hold_message: bool,
 }
 
 impl<'c> TableWait<'c> {
@@ -52,7 +52,7 @@ impl<'c> TableWait<'c> {
             status,
             held: None,
             has_begun: false,
-            has_found_message: false,
+            may_hold_message: false,
         }
     }
 
@@ -221,7 +221,7 @@ impl<'c> TableWait<'c> {
         if self.config.source.messages.is_none() {
             return Ok(flushed);
         }
-        if self.config.expects_messages() || self.has_found_message {
+        if self.config.expects_messages() || self.may_hold_message {
             return Ok(None);
         }
 
@@ -230,14 +230,17 @@ impl<'c> TableWait<'c> {
         let count = database.count_waiting_events(&held).await;
         database.limit_statements(Duration::ZERO).await?;
 
-        let count = count.unless_refused()?.flatten();
-        if count > Some(0) {
-            tracing::info!(
-                "Replication slot {name} keeps its position, because a logical decoding message is waiting in it."
-            );
-            self.has_found_message = true;
+        if count.unless_refused()?.flatten() == Some(0) {
+            return Ok(flushed);
         }
-        Ok(flushed.filter(|_| count == Some(0)))
+
+        // Each further search would decode more WAL.
+        self.may_hold_message = true;
+        tracing::warn!(
+            "Replication slot {name} keeps its position, and so retains WAL, until the table exists: a logical \
+             decoding message may be waiting in it."
+        );
+        Ok(None)
     }
 
     /// Returns whether every outbox was created after the held position, and has been published from
