@@ -113,8 +113,8 @@ async fn search_that_keeps_failing_is_a_problem_until_it_succeeds() {
 
     filter.reset();
     eventually("the problem ends", async || {
-        let (_, metrics) = outboxd.get("/metrics").await;
-        (!metrics.contains(r#"cause="check_failing""#)).then_some(())
+        let problem = outboxd.find_problem("check_failing").await;
+        problem.is_none().then_some(())
     })
     .await;
 }
