@@ -17,7 +17,7 @@ use crate::config::{OffsetStore, PostgresSettings};
 use crate::driver::command::CommandError;
 use crate::driver::postgres::teardown::{Sessions, keep_role};
 use crate::driver::teardown::{Inventory, TeardownRequest};
-use crate::model::SlotName;
+use crate::model::{SlotName, quantity};
 use crate::relay::wal::Survey;
 use crate::relay::{
     ExpectedGap, Failure, GapForecast, GapList, TopicSearch, WalState, WalStore, find_slot_owner,
@@ -124,6 +124,9 @@ impl WalSurvey<'_> {
 
         if keeps_slot {
             self.add_held_position(&slots);
+            if slots.iter().all(|(_, facts)| !facts.active) {
+                Box::pin(self.add_kept_events()).await;
+            }
             if record == Record::Unreadable {
                 for unread in &topics.unread {
                     let (topic, reason) = (&unread.topic, &unread.reason);
@@ -210,6 +213,17 @@ impl WalSurvey<'_> {
             }
         }
         Ok(is_any_left)
+    }
+
+    /// Lists the events in a slot that stays, for the person who decides whether to drop it.
+    async fn add_kept_events(&mut self) {
+        let source = &self.config.source;
+        let count = self.sessions.first.count_waiting_events(source).await;
+        if let Ok(Some(count @ 1..)) = count {
+            let what = quantity(count, "waiting event", "waiting events");
+            self.inventory
+                .keep(what, "dropping the slot would give them up", None);
+        }
     }
 
     /// Returns whether a slot beside the configured one exists, which may have the only copy of some events.

@@ -338,6 +338,11 @@ async fn slot_of_a_role_without_a_store_is_kept() {
 
     deliver_one(&setup, &database).await;
     assert_slot_and_state_stay(&setup, &database).await;
+
+    database.insert_unchecked_event("CLM-2", "{}").await;
+    database.execute("DROP TABLE outbox").await;
+    let output = setup.run_command("teardown", &[]);
+    assert!(output.stdout.contains("1 waiting event"), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
