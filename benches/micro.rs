@@ -13,13 +13,14 @@ use std::alloc::System;
 use std::hint::black_box;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group};
-use outboxd::convert::{self, Converter, DecimalFormat, Encoder, Modes};
-use outboxd::model::{
+use outboxd::internals::convert::{self, Converter, DecimalFormat, Encoder, Modes};
+use outboxd::internals::create_router;
+use outboxd::internals::model::{AckWindow, Limits};
+use outboxd::internals::model::{
     Column, ColumnType, Lsn, Relation, RelationId, Row, TableName, TypeOid, Value,
 };
-use outboxd::relay::ack::{AckWindow, Limits};
-use outboxd::router::{Options, Plan, Router, TopicRoute, parse_placements};
-use outboxd::source::postgres::pgoutput::{self, Message};
+use outboxd::internals::postgres::{Message, decode};
+use outboxd::internals::router::{Options, Plan, Router, TopicRoute, parse_placements};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 
 #[global_allocator]
@@ -90,7 +91,7 @@ impl Bench {
             },
             columns: COLUMNS.iter().map(column).collect(),
         };
-        let router = Router::new(Options {
+        let router = create_router(Options {
             key_column: "aggregate_id".to_owned(),
             route_column: "aggregate_type".to_owned(),
             route: TopicRoute::new("(?<routedByValue>.*)", "shop.${routedByValue}").unwrap(),
@@ -156,7 +157,7 @@ fn ack_transaction(window: &mut AckWindow, end: u64) {
 
 /// Decodes an insert message, translates it and passes it through the ack window.
 fn process_event(bench: &mut Bench, window: &mut AckWindow, message: &[u8], end: u64) {
-    let Message::Insert { row, .. } = pgoutput::decode(message).unwrap() else {
+    let Message::Insert { row, .. } = decode(message).unwrap() else {
         unreachable!("the message is an insert")
     };
     black_box(bench.translate(&row));
@@ -187,9 +188,7 @@ fn bench_steps(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("event");
     group.throughput(Throughput::Elements(1));
     let message = insert_message();
-    group.bench_function("decode", |b| {
-        b.iter(|| pgoutput::decode(black_box(&message)))
-    });
+    group.bench_function("decode", |b| b.iter(|| decode(black_box(&message))));
     let (mut bench, row) = (Bench::new(&Converter::String), row());
     group.bench_function("route", |b| {
         b.iter(|| {

@@ -1,7 +1,7 @@
 //! The time that the relay's decisions are based on.
 //!
 //! It follows tokio's clock, so a test that pauses that clock also controls timeouts, backoffs and
-//! health. The values are `std` types, because the released API takes those.
+//! health.
 
 use std::time::{Duration, Instant, SystemTime};
 

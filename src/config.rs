@@ -44,22 +44,14 @@ mod text;
 mod transforms;
 mod worker;
 
-pub use crate::compat::config::{
-    AnyConfig, Common, Config, CosmosConfig, LoadedConfig, SqlServerConfig, load, load_all,
-};
-#[cfg(feature = "failpoints")]
-#[doc(hidden)] // public only for the contract tests
-pub use crate::compat::poll_interface::load_polled;
 pub use crate::source::poll::{Instances, OnRefusal, Polling};
 pub(crate) use amqp_url::AmqpUrl;
 pub(crate) use connector::Settings;
 pub use environment::{EnvFileError, Environment};
-pub use explain::{ExplainedProperty, Explanation, explain, reference};
-pub(crate) use explain::{FileExplanation, explain_file};
+pub(crate) use explain::{ExplainedProperty, Explanation, explain, reference};
 #[cfg(test)]
 pub(crate) use explain::{debezium_options, own_options};
 pub use forms::mentions_connector;
-#[doc(hidden)] // public only for tests/fuzz
 pub use forms::{parse_keys, properties};
 pub(crate) use load::{LoadedConnector, load_connector, load_verified};
 pub(crate) use load_all::{check_conflicts, load_connectors, refuse_connector, shared_slot};
@@ -84,13 +76,3 @@ pub(crate) use source::{
     SourceSettings, SqlServerSettings, WalSettings,
 };
 pub(crate) use worker::{WorkerConfig, is_registrable, mask_secrets, reduce_to_slot};
-// Aliases for the released names.
-pub use self::DeliveryOptions as Delivery;
-pub use report::ConfigFinding as Finding;
-
-// Aliases for names from earlier releases.
-#[doc(hidden)]
-pub use self::{
-    ExplainedProperty as Explained, LoadedConfig as Loaded, PropertyStatus as Standing,
-    mentions_connector as names_a_connector, parse_keys as keys_of,
-};

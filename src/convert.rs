@@ -52,10 +52,6 @@ pub(crate) use prepared::PreparedJson;
 pub use schema::{Field, Kind, Schema};
 pub(crate) use written_time::parse_written_time;
 
-// Aliases for names from earlier releases.
-#[doc(hidden)]
-pub use self::ExpansionError as WhyNot;
-
 pub(crate) const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
 pub(crate) const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 pub(crate) const SIMPLE_HEADER_CONVERTER: &str =

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    outboxd::cli::main()
+    outboxd::main()
 }

@@ -68,8 +68,6 @@ mod uuid_text;
 mod worker_record;
 mod zone_offsets;
 
-pub use crate::compat::finding::{Finding, Severity};
-pub use crate::compat::records::OutgoingRecord;
 pub(crate) use address::{AdvertisedAddress, HostPort, parse_endpoint, split_scheme};
 pub(crate) use avro::{
     AvroConverter, AvroConverters, ClientIdentity, Framing, RegisteredSchema, RegistryApi,
@@ -138,14 +136,13 @@ pub(crate) use size::format_size;
 pub use slot::{SlotView, WalStatus};
 pub(crate) use source_kind::{ConnectorClass, DatabaseKind, SourceKind};
 pub(crate) use sql_fragment::{Assignment, PlainSelect, Predicate, ValueKind};
-pub(crate) use table::{
-    CarriedSettings, ColumnMigrations, LaterColumns, MappingOptions, SnapshotNarrowing,
-    SnapshotQuery, SourceTopics, StateOptions, TypeName, TypeNames, TypeVariant, UnroutedTables,
-    UserType, WorkTable,
-};
 pub use table::{
     ColumnFacts, Disposition, DispositionResolver, IgnoreReason, TableFacts, TableFilter,
     TableFilterError, TableKind, TableSelection, UnmatchedEntry,
+};
+pub(crate) use table::{
+    ColumnMigrations, LaterColumns, MappingOptions, SnapshotNarrowing, SnapshotQuery, SourceTopics,
+    StateOptions, TypeName, TypeNames, TypeVariant, UnroutedTables, UserType, WorkTable,
 };
 pub(crate) use test_hooks::{
     always_spreads, client_address, scale_check_interval, scale_interval, scale_limit,
@@ -161,9 +158,3 @@ pub(crate) use utc::format_millis;
 pub(crate) use uuid_text::{canonical_uuid, parse_binary_id};
 pub(crate) use worker_record::WorkerRecord;
 pub(crate) use zone_offsets::ZoneOffsets;
-
-// Aliases for names from earlier releases.
-#[doc(hidden)]
-pub use self::{
-    Disposition as Way, DispositionResolver as TableWay, Fix as Mend, IgnoreReason as PassedOver,
-};

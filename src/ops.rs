@@ -76,12 +76,5 @@ pub(crate) use standing::Standing;
 pub(crate) use verdict::ProblemView;
 pub(crate) use worker_status::WorkerStatus;
 
-// Aliases for names from earlier releases.
-#[doc(hidden)]
-pub use self::{
-    ConnectorInfo as About, DesiredState as Wanted, HealthResponse as Answer,
-    RunbookVariables as Names, set_default_connector as log_for,
-};
-
 /// The commit that outboxd was built from, as determined by `build.rs`.
 pub(crate) const COMMIT: &str = env!("OUTBOXD_COMMIT");

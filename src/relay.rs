@@ -38,18 +38,6 @@ mod stop;
 mod supervisor;
 pub(crate) mod wal;
 
-pub use crate::compat::error::{RelayError, RunError};
-pub use crate::compat::finding::check_standby_lag;
-#[allow(deprecated)]
-pub use crate::compat::polling::{
-    FoundTable, PolledConfig, PolledDatabase, PolledSource, PolledTables, look_at_polled_tables,
-    of_polled_database, peek_polled,
-};
-pub use crate::compat::records::{PeekedEvent, PeekedRecord};
-pub use crate::compat::relay::{
-    check_change_tables, check_cleanup, peek, peek_changes, run, run_all, skip,
-};
-pub use crate::compat::reports::{Adoption, ChangeTableStatus, ChangesAdoption};
 pub use crate::source::postgres::lock_wait::{inspect_server, with_blocker_reports};
 pub(crate) use crate::translate::avro::readable_text;
 pub use audit::{Absence, Audit, Counts, MissingEvent, Place, Whereabouts, WrittenRow};
@@ -57,13 +45,11 @@ pub(crate) use audit::{AuditProgress, AvroValues};
 pub(crate) use audit::{EventSearch, EventState, LocatedEvent, LogHistory};
 pub use change_tables::ChangeOffset;
 pub(crate) use changes::{ChangeSkipError, ChangeSkipRequest, skip_changes};
-#[doc(hidden)] // public only for benchmarks and tests
 pub use delivery::ack;
 pub(crate) use delivery::exactly_once::Guarantee;
+pub(crate) use error::{AckError, HeartbeatError, ProtocolViolation, cause};
 pub use error::{EventError, SkipError};
 pub(crate) use error::{Failure, PreflightError, RunFailure};
-// For the released `RelayError`.
-pub(crate) use error::{AckError, HeartbeatError, ProtocolViolation, cause};
 pub(crate) use event::OwnedRecord;
 pub(crate) use event::RecordDecoder;
 pub(crate) use event::ids::decode_id;
@@ -96,13 +82,3 @@ pub(crate) use supervisor::RunContext;
 pub(crate) use wal::PendingEvent;
 pub use wal::SkipRequest;
 pub(crate) use wal::{Handover, Rollback, find_slot_owner, streamed_tables};
-
-// Aliases for names from earlier releases.
-#[doc(hidden)]
-pub use self::{
-    ChangeTableStatus as ChangesStanding, OffsetLookup as FoundOffset, PeekedEvent as Peeked,
-    ProcessMode as Company, SkipRequest as Skip, check_change_tables as look_at_change_tables,
-    check_cleanup as look_at_cleaning, check_standby_lag as look_at_standbys,
-    inspect_server as look_at_server, run_all as run_together,
-    with_blocker_reports as saying_who_holds_up,
-};

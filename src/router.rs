@@ -56,17 +56,6 @@ pub(crate) use transforms::{
     message_value,
 };
 
-pub use crate::compat::chain::{
-    Action, Chain, HeaderSource, PreRouteOutcome, Step, TransformHeader, TransformRecord,
-};
-
-// Aliases for names from earlier releases.
-#[doc(hidden)]
-pub use self::{
-    AutoDetect as Unnamed, PlacedColumn as Placed, PreRouteOutcome as Reached,
-    TransformHeader as Seen, TransformRecord as Passing,
-};
-
 /// The maximum number of cached topics. This is far above typical usage and bounds memory when
 /// route values never repeat.
 const MAX_CACHED_TOPICS: usize = 10_000;

@@ -64,15 +64,3 @@ pub(crate) use transactions::{
     PositionTopic, StoredValue, TransactionControl, TransactionEvidence, TransactionOptions,
     TransactionSetupError, TransactionalProducer, TransactionalSink,
 };
-
-pub use crate::compat::sink::options::SinkOptions;
-pub use crate::compat::sink::producer::{Probe, Sink};
-pub use crate::compat::sink::topics::{TopicExtent, last_values, read_topic};
-
-// Aliases for names from earlier releases.
-#[doc(hidden)]
-pub use self::{
-    BrokerError as BrokerTrouble, BrokerErrorKind as BrokerTroubleKind, ClusterInfo as BrokerFacts,
-    ConsumedRecord as SeenRecord, DeliveryReport as Report, FixedPartition as Placement,
-    RetryDelay as Pause, SettingValidity as Fit, TimeWindow as Window, validate_setting as fit,
-};

@@ -7,25 +7,20 @@ pub(crate) mod changes;
 pub mod cosmos;
 mod error;
 mod heartbeat;
-#[cfg(any(test, feature = "failpoints"))]
-#[doc(hidden)]
+#[cfg(any(test, feature = "internals"))]
 pub mod memory;
 pub(crate) mod mysql;
 mod origin;
 mod peer;
-// Public only for the contract tests.
-#[doc(hidden)]
 pub mod poll;
 pub mod postgres;
 mod sql;
 pub mod sqlserver;
-#[doc(hidden)]
 pub mod table;
 mod waiting;
 
-#[doc(hidden)]
 pub use self::{error::DatabaseError, heartbeat::HeartbeatTarget, origin::SourceOrigin};
-pub(crate) use error::{DatabaseErrorKind, RowFailure};
-#[doc(hidden)]
+pub(crate) use error::DatabaseErrorKind;
+pub use error::RowFailure;
 pub use mysql::binlog::parsers as binlog_parsers;
 pub(crate) use waiting::report_during;

@@ -18,8 +18,6 @@ use std::time::{Duration, SystemTime};
 
 use secrecy::{ExposeSecret, SecretString};
 
-#[allow(deprecated)]
-pub use crate::compat::token::ReadSecret;
 pub use aws::{Authorization, Aws, AwsCredentials, AwsService};
 pub use azure::{Azure, AzureIdentity};
 pub use command::TokenCommand;

@@ -81,15 +81,9 @@ pub(crate) use message::EventMessage;
 pub(crate) use pipeline::Pipeline;
 pub(crate) use position::{Position, SnapshotMarker};
 pub(crate) use problem::TranslationFailure;
-pub use problem::{
-    EventProblem, MessageProblem, RecordError, TableError, TableProblem, TranslateError,
-};
+pub use problem::{EventProblem, MessageProblem, TableError, TableProblem, TranslateError};
 pub(crate) use record::TranslatedRecord;
 pub(crate) use selected::HeaderEquivalence;
-
-// Aliases for names from earlier releases.
-#[doc(hidden)]
-pub use self::RecordError as NoRecord;
 
 /// The arena is shrunk if a large value has grown it beyond this size.
 const MAX_RETAINED_ARENA_BYTES: usize = 1024 * 1024;

@@ -11,7 +11,7 @@ use clap::Args;
 use super::files::{ConfigFiles, FilesError, find_local_file, worker_file};
 use super::{Exit, print_error};
 use crate::config::{
-    self, ConfigErrors, Connector, EnvFileError, Environment, FileExplanation, Finding,
+    self, ConfigErrors, ConfigFinding, Connector, EnvFileError, Environment, Explanation,
     LoadedConnector, WorkerConfig,
 };
 use crate::model::{SubmittedConfig, registered_name};
@@ -72,7 +72,7 @@ pub(super) enum LoadError {
 #[derive(Default)]
 pub(super) struct LoadedConnectors {
     pub(super) configs: Vec<Connector>,
-    pub(super) warnings: Vec<Finding>,
+    pub(super) warnings: Vec<ConfigFinding>,
     /// Invalid files and their errors.
     pub(super) invalid_files: Vec<(PathBuf, ConfigErrors)>,
 }
@@ -274,12 +274,12 @@ impl ConfigArgs {
     ///
     /// # Errors
     /// Fails if the configuration cannot be located.
-    pub(super) fn explain(&self, connector: Option<PathBuf>) -> Result<FileExplanation, LoadError> {
+    pub(super) fn explain(&self, connector: Option<PathBuf>) -> Result<Explanation, LoadError> {
         Spelling::default().select_for_process();
         let environment = self.environment()?;
         Ok(match self.select(connector, &environment)? {
             Selected::File(file, worker) => {
-                config::explain_file(&file, worker.as_deref(), &self.overrides, &environment)
+                config::explain(&file, worker.as_deref(), &self.overrides, &environment)
             }
             Selected::Registered(worker, name, config) => worker.explain(&name, &config),
         })

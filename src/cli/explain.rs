@@ -7,7 +7,7 @@ use clap::Args;
 use super::config_args::ConfigArgs;
 use super::terminal::{Diagnostic, Screen, TerminalReport, Tone};
 use super::{Exit, print_error, print_line, print_verbatim};
-use crate::config::{self, ExplainedProperty, FileExplanation, PropertyStatus};
+use crate::config::{self, ExplainedProperty, Explanation, PropertyStatus};
 use crate::model::quantity;
 use crate::spelling::spell;
 
@@ -76,7 +76,7 @@ impl ExplainArgs {
 }
 
 /// Builds the report for a terminal.
-fn report_file(file: &Path, explanation: &FileExplanation) -> TerminalReport {
+fn report_file(file: &Path, explanation: &Explanation) -> TerminalReport {
     let subject = if file.as_os_str().is_empty() {
         "The configuration".to_owned()
     } else {
@@ -130,7 +130,7 @@ fn report_file(file: &Path, explanation: &FileExplanation) -> TerminalReport {
     report
 }
 
-pub(super) fn format_explanation(explanation: &FileExplanation) -> String {
+pub(super) fn format_explanation(explanation: &Explanation) -> String {
     let mut output = String::new();
     if let Some(worker) = &explanation.worker {
         output.push_str(&format!("The Connect worker is {worker}.\n\n"));
@@ -184,7 +184,7 @@ mod tests {
         let samples = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/config/forms");
         let connector = samples.join("worker-in-compose.json");
         let worker = samples.join("worker-in-compose.json.worker.yaml");
-        let explanation = config::explain_file(&connector, Some(&worker), &[], &Default::default());
+        let explanation = config::explain(&connector, Some(&worker), &[], &Default::default());
         let name = format!("service connect ({}:6)", worker.display());
         let text = format_explanation(&explanation);
         assert!(

@@ -4,7 +4,6 @@ mod differences;
 mod masking;
 mod reference;
 
-use std::ops::Deref;
 use std::path::Path;
 
 use serde::Serialize;
@@ -44,24 +43,9 @@ pub struct Explanation {
     pub warnings: Vec<String>,
     /// Differences from Debezium's behaviour with this configuration.
     pub differences: Vec<String>,
-}
-
-/// An [`Explanation`] with the details that its released definition has no fields for.
-#[derive(Debug, Serialize)]
-pub(crate) struct FileExplanation {
-    #[serde(flatten)]
-    pub(crate) explanation: Explanation,
     /// The service, container or resource that is the Connect worker, and its location.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) worker: Option<String>,
-}
-
-impl Deref for FileExplanation {
-    type Target = Explanation;
-
-    fn deref(&self) -> &Explanation {
-        &self.explanation
-    }
+    pub worker: Option<String>,
 }
 
 /// The explanation of a single property.
@@ -81,29 +65,19 @@ pub struct ExplainedProperty {
     pub meaning: String,
 }
 
-/// Explains every property. Accepts the same inputs as [`load`](super::load).
-pub fn explain(
+/// Explains every property. Accepts the same inputs as [`load_connector`](super::load_connector).
+pub(crate) fn explain(
     connector: &Path,
     worker: Option<&Path>,
     overrides: &[String],
     environment: &Environment,
 ) -> Explanation {
-    explain_file(connector, worker, overrides, environment).explanation
-}
-
-/// Like [`explain`], but also names the Connect worker.
-pub(crate) fn explain_file(
-    connector: &Path,
-    worker: Option<&Path>,
-    overrides: &[String],
-    environment: &Environment,
-) -> FileExplanation {
     let mut report = ConfigReport::default();
     let raw = load_raw(connector, worker, overrides, environment, &mut report);
     let description = raw.as_ref().and_then(RawConfig::worker_description);
-    FileExplanation {
+    Explanation {
         worker: description.map(str::to_owned),
-        explanation: explain_raw(raw, connector, worker, report),
+        ..explain_raw(raw, connector, worker, report)
     }
 }
 
@@ -115,6 +89,7 @@ pub(super) fn explain_raw(
 ) -> Explanation {
     let Some(raw) = raw else {
         return Explanation {
+            worker: None,
             form: "",
             properties: Vec::new(),
             problems: sorted_messages(report.problems()),
@@ -177,6 +152,7 @@ pub(super) fn explain_raw(
     properties.sort_by(|(a, _), (b, _)| a.origin().cmp(b.origin()));
     let differences = config.map_or_else(Vec::new, |config| list_differences(&config, &raw));
     Explanation {
+        worker: None,
         form: raw.form(),
         properties: properties
             .into_iter()

@@ -14,7 +14,6 @@ mod file;
 mod json;
 mod manifest;
 mod pairs;
-#[doc(hidden)] // public only for tests/fuzz
 pub mod properties;
 mod readers;
 mod script;
@@ -211,7 +210,6 @@ pub(super) fn worker_variables(environment: &Environment, report: &mut ConfigRep
 
 /// Parses `bytes` as a configuration file and returns each key with its line number. On error,
 /// returns the offending line number, where 0 refers to the whole file.
-#[doc(hidden)] // public only for tests/fuzz
 pub fn parse_keys(bytes: Vec<u8>) -> Result<Vec<(String, usize)>, usize> {
     let text = text::from_bytes(bytes).map_err(|error| error.line)?;
     let document = parse_document(&CandidateFile {

@@ -8,12 +8,12 @@ use std::time::{Duration, SystemTime};
 
 use super::{ChangeTables, Settings};
 use crate::model::{DatabaseKind, MappingOptions, NameFilter, Predicate, SourceKind, TableName};
-use crate::source::cosmos::CosmosSource;
+use crate::source::cosmos::CosmosOptions;
 use crate::source::mysql::binlog::columns::ColumnNames;
 use crate::source::mysql::binlog::source::BinlogStart;
 use crate::source::mysql::options::MySqlOptions;
 use crate::source::poll::interface::PollSource;
-use crate::source::poll::{MappableSource, Mapped, Polling};
+use crate::source::poll::{Mapped, Polling};
 use crate::source::postgres::SourceOptions;
 use crate::source::sqlserver::SqlServerOptions;
 use crate::source::table::directory::DirectorySource;
@@ -31,7 +31,7 @@ pub(crate) enum Connector<C = Settings> {
     /// A MySQL or MariaDB connector.
     MySql(ConnectorSettings<MySqlOptions, C>),
     /// A connector that polls a Cosmos DB container.
-    Cosmos(ConnectorSettings<CosmosSource, C>),
+    Cosmos(ConnectorSettings<CosmosOptions, C>),
 }
 
 /// The configuration of a connector for the database whose connection options are `D`.
@@ -50,10 +50,10 @@ pub(crate) struct ConnectorSettings<D: DatabaseOptions, C = Settings> {
 pub(crate) type PostgresSettings = ConnectorSettings<SourceOptions>;
 pub(crate) type SqlServerSettings = ConnectorSettings<SqlServerOptions>;
 pub(crate) type MySqlSettings = ConnectorSettings<MySqlOptions>;
-pub(crate) type CosmosSettings = ConnectorSettings<CosmosSource>;
+pub(crate) type CosmosSettings = ConnectorSettings<CosmosOptions>;
 
 /// A database's connection options, which determine the types of its other settings.
-pub(crate) trait DatabaseOptions: MappableSource {
+pub(crate) trait DatabaseOptions {
     const KIND: DatabaseKind;
     /// `Option<Polling>`, or `Polling` if the database can only be polled.
     type Polling: Clone;
@@ -79,7 +79,7 @@ impl DatabaseOptions for MySqlOptions {
     type Capture = BinlogSettings;
 }
 
-impl DatabaseOptions for CosmosSource {
+impl DatabaseOptions for CosmosOptions {
     const KIND: DatabaseKind = DatabaseKind::Cosmos;
     type Polling = Polling;
     type Capture = ();
@@ -149,11 +149,10 @@ pub(crate) struct PollConfig<'c> {
 }
 
 impl<'c> PollConfig<'c> {
-    pub(crate) fn new(
-        common: &'c Settings,
-        polling: &'c Polling,
-        source: &'c Mapped<impl MappableSource>,
-    ) -> Self {
+    pub(crate) fn new<D>(common: &'c Settings, polling: &'c Polling, source: &'c Mapped<D>) -> Self
+    where
+        Mapped<D>: PollSource,
+    {
         Self {
             mapping: &source.mapping,
             common,
@@ -225,7 +224,7 @@ impl Connector {
     }
 
     /// Returns the MySQL configuration, or `None` for another database.
-    #[cfg(any(test, feature = "failpoints"))]
+    #[cfg(test)]
     pub(crate) fn into_mysql(self) -> Option<MySqlSettings> {
         match self {
             Self::MySql(config) => Some(config),
@@ -273,6 +272,7 @@ impl Settings {
 
 impl<D: DatabaseOptions> SourceSettings for ConnectorSettings<D>
 where
+    Mapped<D>: PollSource,
     for<'p> &'p D::Polling: Into<Option<&'p Polling>>,
 {
     fn common(&self) -> &Settings {

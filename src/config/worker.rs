@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::environment::Environment;
-use super::explain::{FileExplanation, explain_raw};
+use super::explain::{Explanation, explain_raw};
 use super::load::{LoadedConnector, resolve_raw};
 use super::memory::{Budget, MemorySettings};
 use super::options::names::MODE;
@@ -98,14 +98,11 @@ impl WorkerConfig {
     }
 
     /// Explains how each option of a registered connector is interpreted.
-    pub(crate) fn explain(&self, name: &str, submitted: &SubmittedConfig) -> FileExplanation {
+    pub(crate) fn explain(&self, name: &str, submitted: &SubmittedConfig) -> Explanation {
         let mut report = ConfigReport::default();
         let raw = self.layers.for_connector(name, submitted, &mut report);
         let (argument, file) = (registered_argument(name), self.file.as_deref());
-        FileExplanation {
-            worker: None,
-            explanation: explain_raw(raw, &argument, file, report),
-        }
+        explain_raw(raw, &argument, file, report)
     }
 
     /// Returns the connector as the worker starts it: within one of `shares` shares of the memory

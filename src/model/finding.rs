@@ -6,11 +6,11 @@ use super::{Cause, ErrorClass};
 
 /// The result of checking one of a connector's prerequisites.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Finding {
+pub struct Finding {
     /// The severity of the finding.
     pub(crate) severity: Severity,
     /// The description of the finding.
-    pub(crate) what: String,
+    pub what: String,
     /// The suggested fix; `None` if nothing needs fixing.
     pub(crate) mend: Option<Fix>,
     /// Whether the stream also reports the problem at the position where it arose, so that earlier

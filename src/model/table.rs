@@ -14,7 +14,7 @@ pub use facts::{ColumnFacts, TableFacts};
 pub(crate) use facts::{TypeName, TypeNames, TypeVariant, UserType};
 pub use filter::{TableFilter, TableFilterError, UnmatchedEntry};
 pub(crate) use later_columns::{ColumnMigrations, LaterColumns};
-pub(crate) use mapping::{CarriedSettings, MappingOptions, StateOptions};
+pub(crate) use mapping::{MappingOptions, StateOptions};
 pub(crate) use narrowing::{SnapshotNarrowing, SnapshotQuery};
 pub use selection::{Disposition, DispositionResolver, IgnoreReason, TableKind, TableSelection};
 pub(crate) use source_topics::SourceTopics;

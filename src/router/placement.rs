@@ -55,7 +55,6 @@ pub enum PlacementError {
 /// # Errors
 /// Returns an error if the list is blank, an item is malformed, or two envelope fields have the
 /// same name.
-#[doc(hidden)] // public for benchmarks and fuzzers
 pub fn parse_placements(text: &str) -> Result<Vec<Placement>, PlacementError> {
     let mut placements: Vec<Placement> = Vec::new();
     let mut fields = std::collections::HashSet::from([PAYLOAD_FIELD.to_owned()]);

@@ -23,8 +23,6 @@ pub struct TopicRoute {
     replacement: JavaReplacement,
     /// The replacement as configured, for display.
     pub(super) replacement_text: String,
-    /// Keeps the message options in a released [`Options`](super::Options). Only `compat` uses it.
-    pub(crate) carried_message: Arc<MessageOptions>,
 }
 
 /// An invalid topic pattern or replacement.
@@ -52,7 +50,6 @@ impl TopicRoute {
             regex,
             replacement,
             replacement_text,
-            carried_message: Arc::default(),
         })
     }
 

@@ -63,7 +63,7 @@ mod tracker;
 
 pub use account::{Account, CosmosCredentials};
 pub use backlog::BacklogStats;
-pub(crate) use client_options::{ClientOptions, CosmosSource, ThroughputControl};
+pub(crate) use client_options::{ClientOptions, ThroughputControl};
 pub(crate) use conformity::{NSERVICEBUS_REFUSAL, STATELESS_ADVICE, is_nservicebus_record};
 pub use container::{Container, FetchedDocument, PatchOperation, PatchOutcome, Query, Range};
 pub use database::{ContainerSettings, Database};
@@ -83,13 +83,3 @@ pub(crate) use sample::SampleEnd;
 pub use spelling::{NameMismatch, SpellingCheck};
 pub(crate) use timestamp::normalise_timestamp;
 pub use tracker::EventTracker;
-
-// Aliases for names from earlier releases.
-#[doc(hidden)]
-pub use self::{
-    BacklogStats as Waiting, CREATED_AT_COLUMN as WRITTEN, ContainerSettings as Settings,
-    CosmosCredentials as Login, EventBatch as Taken, EventDocument as Event,
-    EventTracker as Memory, FetchedDocument as Found, NameMismatch as Difference,
-    PatchOperation as Change, PatchOutcome as Patched, PropertyNames as Names,
-    SpellingCheck as Spelling,
-};

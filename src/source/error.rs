@@ -18,7 +18,7 @@ pub struct DatabaseError {
 /// The way in which one row can have made a statement fail. Unlike the server's message, its text
 /// never quotes a value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum RowFailure {
+pub enum RowFailure {
     #[error("another session has locked it")]
     Locked,
     /// A constraint, a trigger or an expression has raised this error.
@@ -64,7 +64,7 @@ impl DatabaseError {
 
     /// Returns the failure if a statement on other rows could succeed. The session is then still
     /// usable, but an open transaction may have been aborted.
-    pub(crate) const fn row_failure(&self) -> Option<&RowFailure> {
+    pub const fn row_failure(&self) -> Option<&RowFailure> {
         self.row_failure.as_ref()
     }
 

@@ -42,7 +42,6 @@ mod status;
 mod stranded;
 mod transactions;
 
-pub use crate::compat::poll_interface::{EventPlanner, Inspection, PollSession, PollSource};
 pub use crate::model::KeySource;
 pub use batch::{
     Batch, PolledRow, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, RowSet,
@@ -57,7 +56,7 @@ pub(crate) use failing_rows::{Evaluator, FailingRow, FailingRows};
 pub use held::HeldRows;
 pub use interface::RequestCharge;
 pub(in crate::source) use listing::Listing;
-pub(crate) use mapped::{MappableSource, Mapped};
+pub(crate) use mapped::Mapped;
 #[cfg(test)]
 pub(in crate::source) use mapping::tests;
 pub(in crate::source) use mapping::{
@@ -81,7 +80,3 @@ pub use status::{Backlog, DeadRow, DeadSelection, Instance};
 pub(crate) use stranded::{StrandedPage, StrandedRows, StrandedScan};
 pub use transactions::OpenTransaction;
 pub(in crate::source) use transactions::TransactionKind;
-
-// Aliases for names from earlier releases.
-#[doc(hidden)]
-pub use self::NumberSource as Numbers;

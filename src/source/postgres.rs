@@ -27,9 +27,6 @@ mod stream;
 mod version;
 mod write_order;
 
-#[allow(deprecated)]
-pub use crate::compat::postgres::{create_slot, publication_comment, view_slot};
-pub use crate::compat::slot_history::SlotHistory;
 pub use crate::model::{
     ColumnFacts, Disposition, DispositionResolver, IgnoreReason, TableFacts, TableFilter,
     TableFilterError, TableKind, TableSelection, UnmatchedEntry,
@@ -119,14 +116,4 @@ pub(crate) use stream::following::FollowerSession;
 pub(crate) use stream::timeline::{TimelineSwitch, timeline_history};
 pub(crate) use stream::window::{Arrivals, ReceiveBuffer};
 pub use stream::{ReplicationStream, SlotCopy, StreamEvent, SystemIdentity};
-#[doc(hidden)] // public for tests, benchmarks and fuzzers
 pub use stream::{pgoutput, walmsg};
-
-// Aliases for names from earlier releases.
-#[doc(hidden)]
-pub use self::{
-    Disposition as Way, DispositionResolver as TableWay, IgnoreReason as PassedOver,
-    NumberSource as Numbers, QueryResult as Taken, RecordedPosition as LeftAt,
-    RouteStats as RowsOfRoute, RowQuery as Wanted, can_store_uuid as is_unique_everywhere,
-    check_accepts_connections as lets_in, remember_external_slot as remember_slot_of_others,
-};

@@ -30,11 +30,3 @@ pub use queue::{
     pending_index_sql, quoted,
 };
 pub use values::{row_to_text, select_expression, to_postgres_type};
-
-// Aliases for names from earlier releases.
-#[doc(hidden)]
-pub use self::{
-    CaptureProgress as Captured, CapturedInsert as Change, ChangePosition as ChangePlace,
-    OutboxTables as Outboxes, pending_index_sql as statement_of_pending_index,
-    row_to_text as texts, select_expression as reading, to_postgres_type as type_of,
-};

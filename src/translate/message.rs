@@ -92,7 +92,7 @@ impl MessageOutbox {
         let name = &self.fields.router.id_column;
         let event = match self.fields.decode(message) {
             Ok(event) => event,
-            Err(TranslationFailure::Record(_)) => return None,
+            Err(TranslationFailure::Event(_) | TranslationFailure::Other(_)) => return None,
             // A message that is too large to decode still needs its ID, by which it can be skipped.
             Err(_) => {
                 let id = JsonPath::new(vec![name.clone()])

@@ -6,21 +6,13 @@ use crate::convert::{ConvertError, ExpansionError, OversizedPayload, Unsupported
 use crate::model::{MatchError, RelationId, SchemaRejection, TableName};
 use crate::router::{PlanError, RouteError, SelectorError, TransformError};
 
-/// The reason why an event could not be translated into a record.
-#[derive(Debug, thiserror::Error)]
-pub enum RecordError {
-    /// The event itself is invalid.
-    #[error(transparent)]
-    Event(#[from] EventProblem),
-    /// The failure is unrelated to the event's content.
-    #[error(transparent)]
-    Other(#[from] TranslateError),
-}
-
-/// A [`RecordError`], or a cause for which that released enum has no variant.
+/// The reason why an event has no record.
 #[derive(Debug)]
 pub(crate) enum TranslationFailure {
-    Record(RecordError),
+    /// The event itself is invalid.
+    Event(EventProblem),
+    /// The failure is unrelated to the event's content.
+    Other(TranslateError),
     /// The event's JSON does not match a selector.
     Selector(SelectorError),
     /// The event's document lacks this payload property.
@@ -59,13 +51,13 @@ impl From<OversizedPayload> for TranslationFailure {
 
 impl<T: Into<EventProblem>> From<T> for TranslationFailure {
     fn from(problem: T) -> Self {
-        Self::Record(RecordError::Event(problem.into()))
+        Self::Event(problem.into())
     }
 }
 
 impl From<TranslateError> for TranslationFailure {
     fn from(error: TranslateError) -> Self {
-        Self::Record(RecordError::Other(error))
+        Self::Other(error)
     }
 }
 

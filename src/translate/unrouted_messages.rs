@@ -48,7 +48,8 @@ impl UnroutedMessages {
 
         match self.convert(record, &mut avro, &mut Vec::new()).err()? {
             TranslationFailure::Transform(reason) => Some(reason),
-            TranslationFailure::Record(error) => Some(error.to_string()),
+            TranslationFailure::Event(problem) => Some(problem.to_string()),
+            TranslationFailure::Other(error) => Some(error.to_string()),
             _ => Some("a converter cannot represent them".to_owned()),
         }
     }

@@ -1,10 +1,5 @@
-//! Tests the deprecated adapters in `src/compat/`; `tests/compatibility/` checks their signatures.
+//! Tests that the data which earlier releases have stored still opens, and that a rolling upgrade works.
 
-#![allow(deprecated, reason = "the deprecated items are under test")]
-
-mod ops;
-mod polling;
-mod postgres;
 mod previous_release;
 mod stored_formats;
 mod stored_positions;

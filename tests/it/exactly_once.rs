@@ -10,7 +10,6 @@ mod isolation;
 mod kills;
 mod large;
 mod late_requests;
-mod library;
 mod namesakes;
 mod poison;
 mod polling;

@@ -4,7 +4,7 @@ mod embedded_files;
 mod file_graph;
 mod imports;
 mod layers;
-mod released;
+mod sinks;
 
 use std::path::{Path, PathBuf};
 

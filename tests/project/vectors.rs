@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use outboxd::convert::{Column, Converter, DecimalFormat, Modes, TimeMode};
-use outboxd::model::{Case, ColumnType, JavaPattern, JavaReplacement};
-use outboxd::source::sqlserver::to_postgres_type;
+use outboxd::internals::convert::{Column, Converter, DecimalFormat, Modes, TimeMode};
+use outboxd::internals::model::{Case, ColumnType, JavaPattern, JavaReplacement};
+use outboxd::internals::sqlserver::to_postgres_type;
 use serde_json::Value;
 
 use crate::{project_dir, vector_files};

@@ -34,7 +34,7 @@ pub fn is_full_size() -> bool {
 
 /// Returns the default of `outboxd.memory.budget.bytes`.
 pub fn default_budget_mib() -> u64 {
-    let mut options = outboxd::config::OPTIONS.iter();
+    let mut options = outboxd::internals::config::OPTIONS.iter();
     let option = options.find(|option| option.key == "outboxd.memory.budget.bytes");
     let default = option.expect("the option should exist").default;
     default.parse::<u64>().expect("a number") >> 20

@@ -9,6 +9,8 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::RecvTimeoutError;
 
+use outboxd::internals::LoadedFile;
+use outboxd::internals::config::Environment;
 use serde_json::{Map, Value, json};
 
 pub(super) use self::exit_watch::assert_no_relay_has_failed;
@@ -140,11 +142,9 @@ impl Setup {
     }
 
     /// Loads the connector's configuration as `outboxd run` would, with a sink that needs no broker.
-    pub fn load_config(&self) -> outboxd::config::AnyConfig {
+    pub fn load_config(&self) -> LoadedFile {
         let sink = ["outboxd.sink.type=null".to_owned()];
-        let environment = outboxd::config::Environment::default();
-        let loaded = outboxd::config::load(&self.write_connector_file(), None, &sink, &environment);
-        loaded.expect("a valid configuration").config
+        LoadedFile::new(&self.write_connector_file(), &sink, &Environment::default())
     }
 
     /// Switches to polling and removes the options that apply only to WAL streaming.

@@ -9,9 +9,7 @@ use crate::config::{OnRefusal, Polling};
 use crate::model::{
     MappingOptions, Renewal, TableSelection, TopicName, parse_endpoint, split_scheme,
 };
-use crate::source::cosmos::{
-    CosmosCredentials, CosmosOptions, CosmosSource, EventTracker, OutboxOptions,
-};
+use crate::source::cosmos::{CosmosCredentials, CosmosOptions, EventTracker, OutboxOptions};
 use crate::source::poll::Mapped;
 use crate::source::postgres::{Keep, TableFilter};
 use crate::token::{Azure, AzureIdentity, Provider, Tokens};
@@ -29,7 +27,7 @@ const SCOPE: &str = "https://cosmos.azure.com/.default";
 pub(super) fn options(
     reader: &mut ConfigReader<'_>,
     polling: Option<&Polling>,
-) -> Option<(Mapped<CosmosSource>, TopicName)> {
+) -> Option<(Mapped<CosmosOptions>, TopicName)> {
     let endpoint = endpoint(reader);
     let login = login(reader);
     let database = reader.required(
@@ -86,8 +84,8 @@ pub(super) fn options(
             holds: polling.on_refusal == OnRefusal::Hold,
         },
         memory: EventTracker::default(),
+        client,
     };
-    let options = CosmosSource { options, client };
     Some((Mapped { options, mapping }, topic))
 }
 

@@ -6,7 +6,7 @@ use crate::model::{
     PropertyPath, TopicName,
 };
 use crate::router::{self, MessageOptions, Place, Placement, TopicTemplate};
-use crate::source::cosmos::{CREATED_AT_COLUMN, CosmosSource, PARTITION_KEY, PropertyNames};
+use crate::source::cosmos::{CREATED_AT_COLUMN, CosmosOptions, PARTITION_KEY, PropertyNames};
 use crate::source::poll::Mapped;
 
 /// The option that distinguishes events from other documents, such as `Type=OutboxEvent`.
@@ -201,7 +201,7 @@ pub(super) fn apply_router_defaults(
 /// Tells the source which properties make up an event's row.
 pub(super) fn set_columns(
     reader: &mut ConfigReader<'_>,
-    source: &mut Mapped<CosmosSource>,
+    source: &mut Mapped<CosmosOptions>,
     router: &router::RouterSettings,
 ) {
     let parts = router.part_columns();

@@ -32,17 +32,6 @@ pub(crate) struct MappingOptions {
     pub(crate) documents: DocumentOptions,
 }
 
-/// The settings for which the released source options have no field. They travel in the released
-/// [`TableSelection`](super::TableSelection), and only released functions read them.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct CarriedSettings {
-    pub(crate) mapping: MappingOptions,
-    pub(crate) snapshot_filter: Option<Predicate>,
-    pub(crate) snapshot_narrowing: Arc<SnapshotNarrowing>,
-    pub(crate) gap_audit: GapAuditOptions,
-    pub(crate) changes: Arc<ChangeOptions>,
-}
-
 /// The states of a row and the transitions between them, as SQL. Each field is the option of the
 /// same name.
 #[derive(Debug, Clone)]

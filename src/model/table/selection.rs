@@ -6,8 +6,8 @@ use std::sync::{Arc, LazyLock};
 use fancy_regex::Regex;
 
 use crate::model::{
-    CarriedSettings, MatchError, Operations, PatternList, SentTimes, SourceTopics, TableFilter,
-    TableName, UnmatchedEntry, UnroutedTables, WorkTable,
+    MatchError, Operations, PatternList, SentTimes, SourceTopics, TableFilter, TableName,
+    UnmatchedEntry, UnroutedTables, WorkTable,
 };
 
 /// The rules that determine which tables are outboxes.
@@ -30,7 +30,6 @@ pub struct TableSelection {
     heartbeat_tables: Vec<TableRef>,
     /// The signal table (`signal.data.collection`).
     signal_table: Option<TableRef>,
-    pub(crate) carried: Arc<CarriedSettings>,
     source_topics: SourceTopics,
     /// The columns whose time zones a source must read with the facts about a table.
     pub(crate) sent_times: SentTimes,
@@ -128,7 +127,6 @@ impl TableSelection {
             unrouted: None,
             heartbeat_tables: Vec::new(),
             signal_table: None,
-            carried: Arc::default(),
             source_topics: SourceTopics::default(),
             sent_times: SentTimes::default(),
             trusted_policies: Vec::new(),

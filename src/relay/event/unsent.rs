@@ -4,7 +4,7 @@ use crate::model::{MessageProperty, Properties};
 use crate::relay::delivery::dead_letter::DeadLetter;
 use crate::relay::error::{EventError, EventLocation, EventRejection, Failure};
 use crate::translate::avro::UnresolvedSchema;
-use crate::translate::{Event, EventTranslator, Position, RecordError, TranslationFailure};
+use crate::translate::{Event, EventTranslator, Position, TranslationFailure};
 
 /// The reason an event was not sent.
 pub(crate) enum SendFailure {
@@ -19,8 +19,8 @@ pub(crate) enum SendFailure {
 impl From<TranslationFailure> for SendFailure {
     fn from(cause: TranslationFailure) -> Self {
         match cause {
-            TranslationFailure::Record(RecordError::Event(cause)) => Self::Event(cause.into()),
-            TranslationFailure::Record(RecordError::Other(error)) => Self::Other(error.into()),
+            TranslationFailure::Event(cause) => Self::Event(cause.into()),
+            TranslationFailure::Other(error) => Self::Other(error.into()),
             TranslationFailure::Selector(cause) => Self::Event(EventRejection::Selector(cause)),
             TranslationFailure::MissingPayload(property) => {
                 Self::Event(EventRejection::MissingPayload(property))
@@ -84,7 +84,7 @@ pub(crate) fn build_dead_letter(
     let (key, value) = translator.raw_key_and_payload(event);
     let from_record = match translator.translate(event, position) {
         Ok(Some(translated)) => Some(DeadLetter::from_record(&translated.record())),
-        Err(TranslationFailure::Record(RecordError::Other(error))) => return Err(error.into()),
+        Err(TranslationFailure::Other(error)) => return Err(error.into()),
         Ok(None) | Err(_) => None,
     };
 

@@ -205,9 +205,7 @@ mod tests {
     use crate::relay::event::{event_from_row, translation};
     use crate::relay::wal::findings::samples;
     use crate::source::table::StoredRow;
-    use crate::translate::{
-        Position, RecordError, TableProblem, TranslateError, TranslationFailure,
-    };
+    use crate::translate::{Position, TableProblem, TranslateError, TranslationFailure};
 
     /// A catalog in which every table has been dropped.
     struct EmptyCatalog;
@@ -285,9 +283,7 @@ mod tests {
     async fn row_of_a_table_that_may_have_been_the_outbox_blocks_the_stream() {
         for change in [other_oid, other_columns] {
             let outcome = is_sent(&[change]).await;
-            let Err(TranslationFailure::Record(RecordError::Other(TranslateError::Table(error)))) =
-                outcome
-            else {
+            let Err(TranslationFailure::Other(TranslateError::Table(error))) = outcome else {
                 panic!("{outcome:?}");
             };
             assert!(matches!(error.why, TableProblem::Renamed { .. }));

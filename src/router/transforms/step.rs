@@ -68,7 +68,7 @@ pub enum ChainError {
     Unknown(Arc<str>),
 }
 
-/// A [`ChainError`], or a cause for which that released enum has no variant.
+/// An error of the transforms themselves, or of one record.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum TransformError {
     Chain(ChainError),

@@ -1,16 +1,6 @@
 //! Options that control how a connector uses its account.
 
-use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
-
-use super::CosmosOptions;
-
-/// A container, and how the connector uses its account.
-#[derive(Debug, Clone)]
-pub(crate) struct CosmosSource {
-    pub(crate) options: CosmosOptions,
-    pub(crate) client: ClientOptions,
-}
 
 /// The options for connections, request units and the lease.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -44,39 +34,4 @@ impl ThroughputControl {
     pub(crate) const TARGET: &str = "azure.cosmos.throughputControl.targetThroughput";
     pub(crate) const THRESHOLD: &str = "azure.cosmos.throughputControl.targetThroughputThreshold";
     pub(crate) const PRIORITY: &str = "azure.cosmos.throughputControl.priorityLevel";
-}
-
-impl Deref for CosmosSource {
-    type Target = CosmosOptions;
-
-    fn deref(&self) -> &CosmosOptions {
-        &self.options
-    }
-}
-
-impl DerefMut for CosmosSource {
-    fn deref_mut(&mut self) -> &mut CosmosOptions {
-        &mut self.options
-    }
-}
-
-impl CosmosOptions {
-    /// Returns these options with the client options that a released configuration carries.
-    pub(crate) fn with_carried_client(&self) -> CosmosSource {
-        CosmosSource {
-            options: self.clone(),
-            client: self.memory.with_state(|state| state.carried_client.clone()),
-        }
-    }
-}
-
-impl CosmosSource {
-    /// Returns the released options, which then carry the client options.
-    pub(crate) fn into_released(self) -> CosmosOptions {
-        let Self { options, client } = self;
-        options
-            .memory
-            .with_state(|state| state.carried_client = client);
-        options
-    }
 }

@@ -12,7 +12,7 @@ use super::lease_document::{FoundLease, LeaseDocument};
 use super::throughput::ThroughputLimit;
 use super::{
     Account, BacklogStats, CREATED_AT_COLUMN, ClientOptions, Container, CosmosError, CosmosOptions,
-    CosmosSource, EventDocument, KeyPaths, Lease, Outbox,
+    EventDocument, KeyPaths, Lease, Outbox,
 };
 use crate::model::{Column, ColumnFacts, ColumnType, Relation, RelationId, TableName, TypeOid};
 use crate::source::poll::Mapped;
@@ -24,7 +24,7 @@ use crate::source::table::{DeliveredRows, RowCondition, Table};
 /// sent or used for routing.
 pub struct Database {
     outbox: Outbox,
-    source: Mapped<CosmosSource>,
+    source: Mapped<CosmosOptions>,
     pub(super) conformity: ConformityWatch,
     pub(super) expiry: ExpiryWarnings,
     settings: ContainerSettings,
@@ -54,7 +54,7 @@ impl Database {
     ///
     /// # Errors
     /// Fails if the server rejects the request or is unavailable.
-    pub(crate) async fn open(source: Mapped<CosmosSource>) -> Result<Self, CosmosError> {
+    pub(crate) async fn open(source: Mapped<CosmosOptions>) -> Result<Self, CosmosError> {
         let options = &source;
         let credentials = match &options.renewal {
             Some(renewal) => renewal.read(&options.login).map_err(CosmosError::Key)?,
@@ -105,7 +105,7 @@ impl Database {
         &self.source
     }
 
-    pub(super) fn source(&self) -> &Mapped<CosmosSource> {
+    pub(super) fn source(&self) -> &Mapped<CosmosOptions> {
         &self.source
     }
 

@@ -18,7 +18,6 @@ use crate::model::ConnectorIdentity;
 /// A single publisher preserves per-key order. By default the document is in the same container, so
 /// the lease requires no second container or additional permission. It costs one write every ten
 /// seconds.
-#[doc(hidden)] // public for tests
 pub struct Lease {
     document: LeaseDocument,
     /// The lease at its default location, if this one is stored elsewhere. It takes precedence,

@@ -24,6 +24,8 @@ pub struct CosmosOptions {
     pub outbox: OutboxOptions,
     /// In-flight events, shared by all connections in the process.
     pub memory: EventTracker,
+    /// How the connector uses its account.
+    pub(crate) client: super::ClientOptions,
 }
 
 /// The property names of an event document. Names in Cosmos DB are case-sensitive.

@@ -7,15 +7,15 @@ use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 
-use super::{CosmosCredentials, CosmosError, CosmosOptions, CosmosSource, Database, RowReader};
+use super::{CosmosCredentials, CosmosError, CosmosOptions, Database, RowReader};
 use crate::model::finding::Finding;
 use crate::model::{ConnectorIdentity, ErrorClass, MappingOptions, RelationId};
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::numbered::NumberedRow;
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, MappableSource, Mapped, NewestRow,
-    Peer, Polling, Purge, PurgedPage, ReadRequest, Rehearsal, Rejection, RequestCharge, RowHandle,
-    RowId, Share, Sharing, StrandedPage, TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, Mapped, NewestRow, Peer, Polling,
+    Purge, PurgedPage, ReadRequest, Rehearsal, Rejection, RequestCharge, RowHandle, RowId, Share,
+    Sharing, StrandedPage, TableMapping,
 };
 use crate::source::table::{DeliveredRows, RowCondition, TableReader};
 use crate::source::{DatabaseError, RowFailure, SourceOrigin};
@@ -27,7 +27,7 @@ struct Session {
 }
 
 #[async_trait]
-impl PollSource for CosmosOptions {
+impl PollSource for Mapped<CosmosOptions> {
     fn database(&self) -> &str {
         &self.database
     }
@@ -55,31 +55,13 @@ impl PollSource for CosmosOptions {
         }
     }
 
-    /// Serves the released API. The core connects through [`Mapped`].
     async fn connect(&self) -> Result<Box<dyn PollSession>> {
-        self.with_carried_client()
-            .connect_mapped(&self.tables.carried.mapping)
-            .await
+        let database = Database::open(self.clone()).await?;
+        Ok(Box::new(Session { database }))
     }
 
     fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Finding {
         findings::diagnose(error, class)
-    }
-}
-
-#[async_trait]
-impl MappableSource for CosmosSource {
-    fn base(&self) -> &dyn PollSource {
-        &self.options
-    }
-
-    async fn connect_mapped(&self, mapping: &MappingOptions) -> Result<Box<dyn PollSession>> {
-        let database = Database::open(Mapped {
-            options: self.clone(),
-            mapping: mapping.clone(),
-        })
-        .await?;
-        Ok(Box::new(Session { database }))
     }
 }
 

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::mapping::DocumentMapping;
-use super::{CosmosSource, is_synthetic_column};
+use super::{CosmosOptions, is_synthetic_column};
 use crate::model::PropertyPath;
 use crate::source::poll::Mapped;
 
@@ -42,7 +42,7 @@ impl NameMismatch {
     pub(super) fn suggest_setting(
         &self,
         all: &[Self],
-        options: &Mapped<CosmosSource>,
+        options: &Mapped<CosmosOptions>,
     ) -> Option<String> {
         let (names, documents) = (&options.outbox.names, &options.mapping.documents);
         let actual = |name: &str| {

@@ -4,11 +4,11 @@ use serde_json::Value;
 
 use super::mapping::{DocumentMapping, exclude_leases};
 use super::sample::Sample;
-use super::{CosmosError, CosmosSource, Database, Query, SampleEnd};
+use super::{CosmosError, CosmosOptions, Database, Query, SampleEnd};
 use crate::source::poll::Mapped;
 use crate::source::table::survey::{SAMPLE_ROWS, SEARCH_TIMEOUT};
 
-impl Mapped<CosmosSource> {
+impl Mapped<CosmosOptions> {
     /// Returns the query conditions for pending, postponed, delivered and ignored events, and for
     /// other documents. A class that the mapping does not have is `None`.
     pub(crate) fn document_classes(&self) -> [Option<String>; 5] {

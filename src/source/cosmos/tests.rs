@@ -4,7 +4,9 @@ mod mock;
 
 use serde_json::{Value, json};
 
-use super::{CosmosCredentials, CosmosOptions, Database, EventTracker, OutboxOptions};
+use super::{
+    ClientOptions, CosmosCredentials, CosmosOptions, Database, EventTracker, OutboxOptions,
+};
 use crate::model::{MappingOptions, TableFilter, TableSelection};
 use crate::source::poll::numbered::NumberedRow;
 use crate::source::poll::snapshots::StatementSnapshot;
@@ -29,9 +31,10 @@ async fn open(documents: Vec<Value>) -> (Database, Documents) {
         tables: TableSelection::new(TableFilter::new(None, None).unwrap()),
         outbox: OutboxOptions::default(),
         memory: EventTracker::default(),
+        client: ClientOptions::default(),
     };
     let source = Mapped {
-        options: options.with_carried_client(),
+        options,
         mapping: MappingOptions::default(),
     };
     (Database::open(source).await.unwrap(), documents)

@@ -33,8 +33,6 @@ pub(super) struct TrackerState {
     numbers: HashMap<DocumentId, i64>,
     last_number: i64,
     lease_holder: Option<String>,
-    /// Keeps the client options in a released configuration. Only released functions read it.
-    pub(super) carried_client: ClientOptions,
     /// Events that were marked while a concurrent read may still have seen them as pending.
     pub(super) marked_numbers: Vec<i64>,
     pub(super) missing: MissingDocuments,

@@ -25,8 +25,8 @@ use crate::model::{ConnectorIdentity, ErrorClass, MappingOptions, RelationId};
 use crate::source::poll::findings::{check_next_rows, still_pending};
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, Instance, MappableSource, NewestRow,
-    Peer, Polling, Purge, PurgedPage, ReadRequest, Rehearsal, Rejection, RowHandle, RowId, Share,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, Instance, Mapped, NewestRow, Peer,
+    Polling, Purge, PurgedPage, ReadRequest, Rehearsal, Rejection, RowHandle, RowId, Share,
     Sharing, StrandedPage, StrandedRows, TableMapping,
 };
 use crate::source::sql::{SqlDatabase, backlog, dead_rows, newest_rows, rehearse, ties};
@@ -45,14 +45,14 @@ struct Session {
 }
 
 #[async_trait]
-impl PollSource for MySqlOptions {
+impl PollSource for Mapped<MySqlOptions> {
     fn database(&self) -> &str {
         // The tables can be in several databases.
         self.database.as_deref().unwrap_or("*")
     }
 
     fn location(&self) -> String {
-        Self::location(self)
+        self.options.location()
     }
 
     fn origin(&self) -> SourceOrigin<'_> {
@@ -69,26 +69,15 @@ impl PollSource for MySqlOptions {
     }
 
     async fn connect(&self) -> Result<Box<dyn PollSession>> {
-        self.connect_mapped(&MappingOptions::default()).await
+        Ok(Box::new(Session {
+            database: Database::connect(self).await?,
+            options: self.options.clone(),
+            mapping: self.mapping.clone(),
+        }))
     }
 
     fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Finding {
         diagnose(self, error, class)
-    }
-}
-
-#[async_trait]
-impl MappableSource for MySqlOptions {
-    fn base(&self) -> &dyn PollSource {
-        self
-    }
-
-    async fn connect_mapped(&self, mapping: &MappingOptions) -> Result<Box<dyn PollSession>> {
-        Ok(Box::new(Session {
-            database: Database::connect(self).await?,
-            options: self.clone(),
-            mapping: mapping.clone(),
-        }))
     }
 }
 

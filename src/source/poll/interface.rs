@@ -29,7 +29,7 @@ type Result<T> = std::result::Result<T, DatabaseError>;
 /// An implementation must therefore keep the progress of delivery in the database (rule R7), and
 /// must never put a credential into a description.
 #[async_trait]
-pub(crate) trait PollSource: Send + Sync {
+pub trait PollSource: Send + Sync {
     /// Returns the name of the database.
     fn database(&self) -> &str;
 
@@ -54,7 +54,7 @@ pub(crate) trait PollSource: Send + Sync {
 ///
 /// The relay implements this. During [`PollSession::inspect`], a source must pass it each table that
 /// it maps, because only a table that was planned can be translated.
-pub(crate) trait EventPlanner: Send {
+pub trait EventPlanner: Send {
     /// Selects the columns. Returns `None` if the table cannot be relayed, and adds the reasons to
     /// `findings`.
     fn plan(&mut self, table: &Table, findings: &mut Vec<Finding>) -> Option<EventColumns>;
@@ -62,11 +62,11 @@ pub(crate) trait EventPlanner: Send {
 
 /// The outbox tables that a session found.
 #[derive(Default)]
-pub(crate) struct Inspection {
+pub struct Inspection {
     /// The tables that have a mapping.
-    pub(crate) tables: Vec<TableMapping>,
+    pub tables: Vec<TableMapping>,
     /// The findings of the inspection. `run` refuses to start if any of them is an error.
-    pub(crate) findings: Vec<Finding>,
+    pub findings: Vec<Finding>,
 }
 
 /// The usage charged by a metered database.
@@ -108,7 +108,7 @@ pub struct RequestCharge {
 ///
 /// A method has a default only if leaving it out can neither lose, reorder nor hide an event.
 #[async_trait]
-pub(crate) trait PollSession: Send + Sync {
+pub trait PollSession: Send + Sync {
     /// Returns the address of the server.
     fn server(&self) -> String;
 

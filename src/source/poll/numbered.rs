@@ -10,7 +10,7 @@ mod row;
 pub use frontier::Frontier;
 pub(in crate::source) use query::RowCollector;
 pub use query::{QueryResult, QueuedRow, RowQuery};
-pub(crate) use row::NumberedRow;
+pub use row::NumberedRow;
 
 use super::{PurgedPage, RowId};
 

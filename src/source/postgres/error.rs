@@ -9,6 +9,7 @@ use super::Server;
 use super::connect::connection::ServerMessage;
 use super::connect::tls;
 use super::stream::pgoutput::DecodeError;
+use super::version::MIN_SUPPORTED_VERSION;
 use crate::model::{ErrorClass, Lsn, MatchError, PublicationName, SlotName, TableName};
 use crate::source::advisory::QueryError;
 use crate::source::table::InvalidRow;
@@ -83,6 +84,11 @@ pub enum SourceError {
         /// The server's error.
         why: Box<SourceError>,
     },
+    /// The server's version is not supported.
+    #[error(
+        "PostgreSQL {major} at {server} is not supported; outboxd requires PostgreSQL {MIN_SUPPORTED_VERSION} or later"
+    )]
+    TooOld { major: u32, server: String },
     /// A permanent problem that requires operator action.
     #[error("{0}")]
     Unusable(String),
@@ -95,6 +101,10 @@ pub enum SourceError {
 }
 
 impl SourceError {
+    pub(crate) const fn is_unsupported_version(&self) -> bool {
+        matches!(self, Self::TooOld { .. })
+    }
+
     /// Returns the error class, which determines how the error is handled (rule R9).
     pub fn class(&self) -> ErrorClass {
         match self {
@@ -111,6 +121,7 @@ impl SourceError {
             | Self::Login(_)
             | Self::PublicationIsYoung { .. }
             | Self::RowFilter { .. }
+            | Self::TooOld { .. }
             | Self::Unusable(_) => ErrorClass::Fatal,
         }
     }

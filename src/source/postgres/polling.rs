@@ -24,9 +24,9 @@ use crate::source::advisory::{Advisory, advise};
 use crate::source::poll::findings::{check_next_rows, still_pending, unmatched_entries};
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, Instance, MappableSource, Mapped,
-    NewestRow, OpenTransaction, Peer, Polling, Purge, PurgedPage, ReadRequest, Rehearsal,
-    Rejection, RowHandle, RowId, Share, Sharing, StrandedPage, StrandedRows, TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, Instance, Mapped, NewestRow,
+    OpenTransaction, Peer, Polling, Purge, PurgedPage, ReadRequest, Rehearsal, Rejection,
+    RowHandle, RowId, Share, Sharing, StrandedPage, StrandedRows, TableMapping,
 };
 use crate::source::sql::backlog::count_rejected;
 use crate::source::sql::{PollSettings, dead_rows, inspect, newest_rows, rehearse};
@@ -69,7 +69,7 @@ impl Session {
 }
 
 #[async_trait]
-impl PollSource for SourceOptions {
+impl PollSource for Mapped<SourceOptions> {
     fn database(&self) -> &str {
         &self.database
     }
@@ -83,7 +83,7 @@ impl PollSource for SourceOptions {
             connector: "postgresql",
             tables: &self.tables,
             messages: self.messages.as_ref(),
-            large_objects: Some(self),
+            large_objects: Some(&self.options),
         }
     }
 
@@ -94,9 +94,17 @@ impl PollSource for SourceOptions {
         }
     }
 
-    /// Serves the released API. The core connects through [`Mapped`].
     async fn connect(&self) -> Result<Box<dyn PollSession>> {
-        self.connect_mapped(&self.tables.carried.mapping).await
+        let database = Database::connect_with(self, Backend::for_polling(&self.mapping)).await?;
+        // Every command must evaluate the mapping's SQL in the same time zone as `run`.
+        database.set(TEXT_FORMAT).await?;
+        Ok(Box::new(Session {
+            database,
+            options: self.clone(),
+            shutdown_watch: Mutex::default(),
+            matched_tables: tokio::sync::Mutex::default(),
+            coordination: Coordination::new().into(),
+        }))
     }
 
     fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Finding {
@@ -108,29 +116,6 @@ impl PollSource for SourceOptions {
                 advice("correct the configuration"),
             ),
         }
-    }
-}
-
-#[async_trait]
-impl MappableSource for SourceOptions {
-    fn base(&self) -> &dyn PollSource {
-        self
-    }
-
-    async fn connect_mapped(&self, mapping: &MappingOptions) -> Result<Box<dyn PollSession>> {
-        let database = Database::connect_with(self, Backend::for_polling(mapping)).await?;
-        // Every command must evaluate the mapping's SQL in the same time zone as `run`.
-        database.set(TEXT_FORMAT).await?;
-        Ok(Box::new(Session {
-            database,
-            options: Mapped {
-                options: self.clone(),
-                mapping: mapping.clone(),
-            },
-            shutdown_watch: Mutex::default(),
-            matched_tables: tokio::sync::Mutex::default(),
-            coordination: Coordination::new().into(),
-        }))
     }
 }
 

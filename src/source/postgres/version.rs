@@ -5,9 +5,6 @@ use super::{Database, SourceError};
 /// The oldest major version that has the catalog columns which the WAL and polling both need.
 pub(super) const MIN_SUPPORTED_VERSION: u32 = 14;
 
-/// The text that identifies the refusal, because the released [`SourceError`] cannot gain a variant.
-const REFUSAL: &str = "is not supported; outboxd requires PostgreSQL";
-
 /// Fails if the server is too old. `announced` is the major version that it gave at the login.
 pub(super) async fn require_supported_version(
     database: &Database,
@@ -23,16 +20,10 @@ pub(super) async fn require_supported_version(
         .await?;
     let number = rows.first().and_then(|row| row.get(0)?.parse::<u32>().ok());
     match number.map(|number| number / 10_000) {
-        Some(major) if major < MIN_SUPPORTED_VERSION => Err(SourceError::Unusable(format!(
-            "PostgreSQL {major} at {} {REFUSAL} {MIN_SUPPORTED_VERSION} or later",
-            database.server()
-        ))),
+        Some(major) if major < MIN_SUPPORTED_VERSION => Err(SourceError::TooOld {
+            major,
+            server: database.server().to_string(),
+        }),
         _ => Ok(()),
-    }
-}
-
-impl SourceError {
-    pub(crate) fn is_unsupported_version(&self) -> bool {
-        matches!(self, Self::Unusable(message) if message.contains(REFUSAL))
     }
 }

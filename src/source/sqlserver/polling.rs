@@ -1,6 +1,6 @@
 //! Implements the polling interface for SQL Server, using the statements in `queue`.
 
-mod findings;
+pub(super) mod findings;
 
 use std::error::Error;
 use std::time::SystemTime;
@@ -17,9 +17,9 @@ use crate::source::advisory::{Advisory, advise};
 use crate::source::poll::findings::{check_next_rows, still_pending, unmatched_entries};
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, EventColumns, MappableSource,
-    NewestRow, Peer, Polling, Purge, PurgedPage, ReadRequest, Rehearsal, Rejection, RowHandle,
-    RowId, Share, Sharing, StrandedPage, StrandedRows, TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, EventColumns, Mapped, NewestRow,
+    Peer, Polling, Purge, PurgedPage, ReadRequest, Rehearsal, Rejection, RowHandle, RowId, Share,
+    Sharing, StrandedPage, StrandedRows, TableMapping,
 };
 use crate::source::sql::backlog::count_rejected;
 use crate::source::sql::{
@@ -37,23 +37,33 @@ struct Session {
     mapping: MappingOptions,
 }
 
-#[async_trait]
-impl PollSource for SqlServerOptions {
-    fn database(&self) -> &str {
-        &self.database
-    }
-
-    fn location(&self) -> String {
+impl SqlServerOptions {
+    pub(super) fn location(&self) -> String {
         format!("database {} at {}", self.database, self.host)
     }
 
-    fn origin(&self) -> SourceOrigin<'_> {
+    pub(super) fn origin(&self) -> SourceOrigin<'_> {
         SourceOrigin {
             connector: "sqlserver",
             tables: &self.tables,
             messages: None,
             large_objects: None,
         }
+    }
+}
+
+#[async_trait]
+impl PollSource for Mapped<SqlServerOptions> {
+    fn database(&self) -> &str {
+        &self.database
+    }
+
+    fn location(&self) -> String {
+        self.options.location()
+    }
+
+    fn origin(&self) -> SourceOrigin<'_> {
+        self.options.origin()
     }
 
     fn token_expiry(&self) -> Option<SystemTime> {
@@ -63,28 +73,16 @@ impl PollSource for SqlServerOptions {
         }
     }
 
-    /// Serves the released API. The core connects through `Mapped`.
     async fn connect(&self) -> Result<Box<dyn PollSession>> {
-        self.connect_mapped(&self.tables.carried.mapping).await
+        Ok(Box::new(Session {
+            database: Database::connect(self).await?,
+            tables: self.tables.clone(),
+            mapping: self.mapping.clone(),
+        }))
     }
 
     fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Finding {
         findings::diagnose(error, class)
-    }
-}
-
-#[async_trait]
-impl MappableSource for SqlServerOptions {
-    fn base(&self) -> &dyn PollSource {
-        self
-    }
-
-    async fn connect_mapped(&self, mapping: &MappingOptions) -> Result<Box<dyn PollSession>> {
-        Ok(Box::new(Session {
-            database: Database::connect(self).await?,
-            tables: self.tables.clone(),
-            mapping: mapping.clone(),
-        }))
     }
 }
 

@@ -19,7 +19,6 @@ const fn numeric(precision: i32, scale: i32) -> i32 {
 }
 
 /// Converts a row's values to the text format of their [PostgreSQL types](to_postgres_type).
-#[doc(hidden)] // public for tests
 pub fn row_to_text(row: Row) -> Vec<Option<String>> {
     row.into_iter().map(text).collect()
 }
@@ -27,7 +26,6 @@ pub fn row_to_text(row: Row) -> Vec<Option<String>> {
 /// Returns the PostgreSQL type and modifier for which Debezium emits the same schema as for this
 /// SQL Server type. `scale` is the numeric scale or the fractional seconds precision. `length` is
 /// in characters, and `None` means unlimited.
-#[doc(hidden)] // public for tests
 pub fn to_postgres_type(
     name: &str,
     precision: u8,

@@ -221,7 +221,6 @@ impl StoredRow {
     ///
     /// # Errors
     /// Fails if the index is out of bounds or the value is not valid UTF-8.
-    #[doc(hidden)]
     pub fn get(&self, index: usize) -> Result<Option<&str>, InvalidRow> {
         let missing = || InvalidRow("the row has too few values".to_owned());
         match &self.0 {

@@ -1,6 +1,6 @@
 //! Fuzzes the bytes of MySQL's dump connection: packets, events, and compressed transactions.
 
-use outboxd::source::binlog_parsers::frame_events;
+use outboxd::internals::binlog::frame_events;
 
 pub fn target(input: &[u8]) {
     let whole = frame_events(input, input.len().max(1));

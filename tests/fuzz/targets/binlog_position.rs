@@ -1,6 +1,6 @@
 //! Fuzzes MySQL's GTID sets and stored offsets.
 
-use outboxd::source::binlog_parsers::normalise_position;
+use outboxd::internals::binlog::normalise_position;
 
 pub fn target(input: &[u8]) {
     let Some(written) = str::from_utf8(input).ok().and_then(normalise_position) else {

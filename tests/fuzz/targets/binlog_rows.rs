@@ -1,6 +1,6 @@
 //! Fuzzes MySQL's table maps and row images, including binary JSON.
 
-use outboxd::source::binlog_parsers::decode_rows;
+use outboxd::internals::binlog::decode_rows;
 
 /// The input is the length of a table map in one byte, the map, and the rows.
 pub fn target(input: &[u8]) {

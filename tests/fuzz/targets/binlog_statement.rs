@@ -1,6 +1,6 @@
 //! Fuzzes the parser of the statements in MySQL's binlog.
 
-use outboxd::source::binlog_parsers::classify_statement;
+use outboxd::internals::binlog::classify_statement;
 
 const ANSI_QUOTES: u64 = 1 << 2;
 const NO_BACKSLASH_ESCAPES: u64 = 1 << 20;

@@ -2,7 +2,7 @@
 //!
 //! Every reported line number must exist, and the same text in UTF-16 must yield the same keys.
 
-use outboxd::config::parse_keys;
+use outboxd::internals::config::parse_keys;
 
 pub fn target(input: &[u8]) {
     let found = parse_keys(input.to_vec());

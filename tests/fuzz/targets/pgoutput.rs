@@ -3,8 +3,8 @@
 //! For every accepted message, the oracle must decode the same content, and its re-encoding must
 //! have the same length and decode to the same message.
 
-use outboxd::model::{Row, Value};
-use outboxd::source::postgres::pgoutput::{DecodeError, Message, OldRow, decode};
+use outboxd::internals::model::{Row, Value};
+use outboxd::internals::postgres::{DecodeError, Message, OldRow, decode};
 use pg_walstream::{
     ColumnData, ColumnInfo, LogicalReplicationMessage as Oracle, LogicalReplicationParser,
     TupleData, encode_message_to_bytes,

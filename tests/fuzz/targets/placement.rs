@@ -1,6 +1,6 @@
 //! Fuzzes the parser of `table.fields.additional.placement`.
 
-use outboxd::router::{Place, PlacementError, parse_placements};
+use outboxd::internals::router::{Place, PlacementError, parse_placements};
 
 /// Checks that an accepted list has a column and a name for each item and survives a round trip,
 /// and that an error names one of the list's items.

@@ -5,7 +5,7 @@
 
 use std::fmt::Write as _;
 
-use outboxd::config::properties::{Property, parse};
+use outboxd::internals::config::{Property, parse};
 
 pub fn target(input: &[u8]) {
     let text = &*String::from_utf8_lossy(input);

@@ -4,9 +4,9 @@
 //! pgoutput target checks the plugin's data. The first two are compared with an independent
 //! implementation of the protocol in this file.
 
-use outboxd::source::postgres::Inbound;
-use outboxd::source::postgres::pgoutput::Timestamp;
-use outboxd::source::postgres::walmsg::{Keepalive, WalMessage, XLogData, parse};
+use outboxd::internals::model::Timestamp;
+use outboxd::internals::postgres::Inbound;
+use outboxd::internals::postgres::{Keepalive, WalMessage, XLogData, parse};
 
 use super::pgoutput;
 

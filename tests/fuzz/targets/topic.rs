@@ -3,8 +3,9 @@
 //! The first line of the input is `route.topic.regex`, the second is `route.topic.replacement`, and
 //! the rest is the routed value.
 
-use outboxd::model::{Case, JavaPattern, JavaReplacement, MAX_TOPIC_BYTES};
-use outboxd::router::{RouteError, TopicRoute, TopicRouteError};
+use outboxd::internals::model::{Case, JavaPattern, JavaReplacement, MAX_TOPIC_BYTES};
+use outboxd::internals::route_topic;
+use outboxd::internals::router::{RouteError, TopicRoute, TopicRouteError};
 
 /// The maximum length of a routing error, which is written to the log.
 const MAX_MESSAGE_BYTES: usize = 2000;
@@ -97,7 +98,7 @@ fn check_route(pattern: Option<&JavaPattern>, regex: &str, replacement: &str, va
     };
     let replaced = pattern.replace_whole(value, &template);
     let expected = replaced.map(|replaced| replaced.unwrap_or_else(|| value.to_owned()));
-    match (topic_route.route(value), expected) {
+    match (route_topic(&topic_route, value), expected) {
         (Ok(topic), Ok(expected)) => {
             let topic = topic.as_str();
             assert_eq!(topic, expected);

@@ -1,9 +1,5 @@
 //! The publication comments of earlier releases still open, and a downgrade keeps stored gaps.
 
-use outboxd::config::{self, Environment};
-use outboxd::source::postgres::pgoutput::Xid;
-use outboxd::source::postgres::{Database, RecordedPosition, record_slot};
-
 use crate::support::database::TestDatabase;
 use crate::support::missing_events::{delivered_keys, open_gaps, reports_gap, wait_for_open_gap};
 use crate::support::outboxd::Setup;
@@ -93,7 +89,7 @@ async fn earlier_formats_open_without_gap_and_keep_other_text() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn earlier_record_opens_gap_that_survives_downgrade() {
+async fn earlier_record_opens_gap_that_survives_a_restart() {
     let (database, setup) = create_with_comment(FORMAT_2_LEFT).await;
     database.insert_event("lost", "{}").await;
     let name = &database.name;
@@ -105,30 +101,6 @@ async fn earlier_record_opens_gap_that_survives_downgrade() {
     assert_eq!(gap.missing, 1, "{gap:?}");
     assert_eq!(outboxd.stop().await, 0);
     database.wait_until_slot_is_free().await;
-
-    // `record_slot` runs the statement with which 7c445c1 records a running or a final position.
-    let file = setup.write_connector_file();
-    let loaded = config::load(&file, None, &[], &Environment::default()).unwrap();
-    let options = loaded.config.into_postgres().unwrap().source;
-    let session = Database::connect(&options).await.unwrap();
-    for (final_walsender, key) in [(None, "at"), (Some(0), "left")] {
-        let position = read_field(&database, key).await.unwrap();
-        let xid = read_field(&database, "xid").await.unwrap();
-        let recorded = RecordedPosition {
-            position: position.parse().unwrap(),
-            oldest_running: Xid(xid.parse().unwrap()),
-        };
-        record_slot(&session, &options, recorded, final_walsender)
-            .await
-            .unwrap();
-        let comment = read_comment(&database).await;
-        // PostgreSQL 19 pads the text of an LSN with zeros, and outboxd does not.
-        let position = recorded.position;
-        assert!(
-            comment.contains(&format!(" {key}={position} ")),
-            "{comment}"
-        );
-    }
 
     let outboxd = setup.start().await;
     let gaps = open_gaps(&outboxd).await;

@@ -1,8 +1,7 @@
 //! Polling interface contract tests for Cosmos DB, against the mock.
 
-use outboxd::config::AnyConfig;
-use outboxd::source::cosmos::PARTITION_KEY;
-use outboxd::source::poll::{PollSource, Polling};
+use outboxd::internals::cosmos::PARTITION_KEY;
+use outboxd::internals::poll::{PollSource, Polling};
 
 use crate::poll::contract::{Fixture, cases, contract_tests, load};
 use crate::support::cosmos::{MockCosmos, event_document};
@@ -15,10 +14,7 @@ impl Fixture for MockCosmos {
     }
 
     fn settings(&self) -> (Box<dyn PollSource>, Polling) {
-        let AnyConfig::Cosmos(config) = load(self.connector_setup()) else {
-            panic!("expected a Cosmos DB configuration");
-        };
-        (Box::new(config.source), config.polling)
+        load(self.connector_setup()).into_polled()
     }
 
     async fn insert(&self, key: &str) -> String {

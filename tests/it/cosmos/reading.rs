@@ -1,17 +1,13 @@
 //! Tests of the Cosmos DB source without a relay.
 
-#![expect(
-    deprecated,
-    reason = "marking by number runs the same requests as marking by version"
-)]
-
 use std::collections::BTreeMap;
 
-use outboxd::model::ErrorClass;
-use outboxd::source::cosmos::{
+use outboxd::internals::cosmos::{
     Account, Container, CosmosCredentials, EventTracker, KeyPaths, Lease, Outbox, OutboxOptions,
 };
-use outboxd::token::{Provider, Tokens};
+use outboxd::internals::cosmos::{Provider, Tokens};
+use outboxd::internals::model::ErrorClass;
+use outboxd::internals::poll::NumberedRow;
 use serde_json::json;
 
 use crate::support::cosmos::{MockCosmos, event_document};
@@ -51,7 +47,7 @@ async fn drain(outbox: &Outbox, batch_size: usize) -> BTreeMap<String, Vec<Strin
                 .push(event.id);
         }
         outbox
-            .settle(&numbers)
+            .mark(&NumberedRow::any_versions(&numbers))
             .await
             .expect("the events are marked");
         if numbers.is_empty() && !batch.is_full && outbox.backlog().await.unwrap().pending == 0 {
@@ -146,7 +142,7 @@ async fn trimmed_timestamps_and_blocked_key_do_not_affect_ordering() {
     outbox.restart().await;
     while outbox.take(7).await.expect("events").events.is_empty() {}
     outbox
-        .settle(&in_flight)
+        .mark(&NumberedRow::any_versions(&in_flight))
         .await
         .expect("the events are marked");
     while read.len() < written.len() {
@@ -158,7 +154,7 @@ async fn trimmed_timestamps_and_blocked_key_do_not_affect_ordering() {
         let numbers: Vec<i64> = batch.events.iter().map(|(number, _)| *number).collect();
         read.extend(batch.events.into_iter().map(|(_, event)| event.id));
         outbox
-            .settle(&numbers)
+            .mark(&NumberedRow::any_versions(&numbers))
             .await
             .expect("the events are marked");
     }
@@ -180,7 +176,10 @@ async fn own_mark_is_recognised_after_lost_response() {
     let batch = outbox.take(10).await.expect("events");
     cosmos.inject_fault("PATCH", 503, 1, true).await;
     assert_eq!(
-        outbox.settle(&[batch.events[0].0]).await.expect("marked"),
+        outbox
+            .mark(&NumberedRow::any_versions(&[batch.events[0].0]))
+            .await
+            .expect("marked"),
         1
     );
     let requests = cosmos.request_counts().await;
@@ -198,14 +197,14 @@ async fn own_mark_is_recognised_after_lost_response() {
     );
     assert_eq!(
         other
-            .settle(&[other_batch.events[0].0])
+            .mark(&NumberedRow::any_versions(&[other_batch.events[0].0]))
             .await
             .expect("marked"),
         1
     );
     assert_eq!(
         outbox
-            .settle(&[own_batch.events[0].0])
+            .mark(&NumberedRow::any_versions(&[own_batch.events[0].0]))
             .await
             .expect("no error"),
         0

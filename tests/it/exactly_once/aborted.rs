@@ -1,7 +1,7 @@
 //! `audit`, `find`, gaps and cleanup on topics with aborted records and transaction markers.
 
-use outboxd::config::{self, Environment};
-use outboxd::relay::Whereabouts;
+use outboxd::internals::LoadedFile;
+use outboxd::internals::config::Environment;
 use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, Producer};
 
@@ -79,14 +79,11 @@ async fn aborted_record_proves_nothing_to_audit_find_or_cleanup() {
     // The latest events precede the aborted records, and a marker follows each.
     let brokers = [format!("bootstrap.servers={}", outbox.kafka())];
     let file = setup.write_connector_file();
-    let loaded = config::load(&file, None, &brokers, &Environment::default()).unwrap();
+    let loaded = LoadedFile::new(&file, &brokers, &Environment::default());
     let topics = [outbox.topic("claim")];
-    let latest = Whereabouts::latest(&loaded.config, &topics, 3)
-        .await
-        .unwrap();
+    let found = loaded.list_latest_ids(&topics, 3).await;
     let committed = isolation::read_committed(outbox.kafka(), &topics[0]);
     let expected = committed.iter().rev().take(3).map(|record| record.id());
-    let found: Vec<String> = latest.into_iter().map(|event| event.id).collect();
     assert_eq!(found, expected.collect::<Vec<_>>());
 
     // The first aborted event is not sent again, so it has only its aborted record.

@@ -1,7 +1,6 @@
 //! outboxd lists a publication's tables as `pg_publication_tables` does.
 
-use outboxd::config::AnyConfig;
-use outboxd::source::postgres::Database;
+use outboxd::internals::postgres::Database;
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
@@ -50,10 +49,8 @@ async fn tables_columns_and_filters_equal_the_servers_view() {
     database.execute(SCHEMA).await;
     let mut setup = Setup::new(&database);
     setup.set("table.include.list", r".*\.outbox");
-    let AnyConfig::Postgres(config) = setup.load_config() else {
-        panic!("expected a PostgreSQL connector");
-    };
-    let source = &config.source;
+    let options = setup.load_config().into_postgres();
+    let source = &options;
     let session = Database::connect(source).await.unwrap();
     let name = &database.name;
     let supported = PUBLICATIONS

@@ -102,7 +102,7 @@ async fn offset_is_found_in_any_partition_and_written_to_the_one_that_connect_us
         offset_key(&outbox),
         debezium_offset(&outbox).await.to_string(),
     );
-    let partition = outboxd::sink::partition_of(key.as_bytes(), 5).unwrap() as i32;
+    let partition = outboxd::internals::model::partition_of(key.as_bytes(), 5).unwrap() as i32;
     // The topic has had fewer partitions.
     let record = BaseRecord::to(&offsets).key(&key).payload(value.as_str());
     topic::write_record(&kafka, record.partition((partition + 1) % 5));

@@ -7,13 +7,13 @@ mod memory;
 mod mysql;
 mod postgres;
 
-use outboxd::config::AnyConfig;
-use outboxd::model::Finding;
-use outboxd::source::poll::{
+use outboxd::internals::LoadedFile;
+use outboxd::internals::model::Finding;
+use outboxd::internals::poll::Table;
+use outboxd::internals::poll::{
     Batch, Cursor, EventColumns, EventPlanner, HeldRows, PollSession, PollSource, PolledRow,
-    Polling, ReadRequest, Rejection, RowHandle, RowSet, Share, Sharing, TableMapping,
+    Polling, ReadRequest, Rejection, RowFailure, RowHandle, RowSet, Share, Sharing, TableMapping,
 };
-use outboxd::source::table::Table;
 
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
@@ -93,7 +93,7 @@ macro_rules! contract_tests {
 pub(crate) use contract_tests;
 
 /// Loads a connector's configuration as `outboxd run` would.
-pub(crate) fn load(mut setup: Setup) -> AnyConfig {
+pub(crate) fn load(mut setup: Setup) -> LoadedFile {
     setup.set("outboxd.source.mode", "poll");
     setup.set("outboxd.poll.max.attempts", &MAX_ATTEMPTS.to_string());
     setup.load_config()
@@ -235,10 +235,13 @@ impl Instance {
 
     async fn mark(&self, events: &[PolledEvent]) -> u64 {
         let rows: Vec<RowHandle> = events.iter().map(|event| event.handle.clone()).collect();
-        self.session
-            .mark_delivered(&self.table, &rows)
-            .await
-            .unwrap()
+        eventually("no row is locked", async || {
+            match self.session.mark_delivered(&self.table, &rows).await {
+                Err(error) if error.row_failure() == Some(&RowFailure::Locked) => None,
+                result => Some(result.unwrap()),
+            }
+        })
+        .await
     }
 
     async fn reject(&mut self, event: &PolledEvent) -> Option<i32> {

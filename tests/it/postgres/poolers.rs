@@ -2,8 +2,7 @@
 //!
 //! `commands::footprint` verifies that no command leaves session state behind.
 
-use outboxd::config::AnyConfig;
-use outboxd::source::postgres::Database;
+use outboxd::internals::postgres::Database;
 use tokio::task::JoinSet;
 use tokio_postgres::Client;
 
@@ -94,10 +93,8 @@ async fn assert_is_spared(successor: Successor) {
 
     let mut setup = Setup::new(&database);
     setup.use_database_proxy(&proxy);
-    let AnyConfig::Postgres(config) = setup.load_config() else {
-        panic!("expected a PostgreSQL connector");
-    };
-    let session = Database::connect(&config.source).await.unwrap();
+    let options = setup.load_config().into_postgres();
+    let session = Database::connect(&options).await.unwrap();
     let pid = session.backend().await.unwrap();
 
     let old_links = proxy.links();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
-use outboxd::sink::partition_of;
+use outboxd::internals::model::partition_of;
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;

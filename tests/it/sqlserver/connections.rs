@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use outboxd::model::ErrorClass;
-use outboxd::source::sqlserver::{Database, Encryption, ServerTrust, SqlServerError};
+use outboxd::internals::model::ErrorClass;
+use outboxd::internals::sqlserver::{Database, Encryption, ServerTrust, SqlServerError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 

@@ -1,7 +1,6 @@
 //! Polling interface contract tests for SQL Server, against the mock.
 
-use outboxd::config::AnyConfig;
-use outboxd::source::poll::{PollSource, Polling};
+use outboxd::internals::poll::{PollSource, Polling};
 
 use super::setup;
 use crate::poll::contract::{Fixture, cases, contract_tests, load};
@@ -23,10 +22,7 @@ impl Fixture for SqlServerFixture {
     fn settings(&self) -> (Box<dyn PollSource>, Polling) {
         let mut setup = setup(&self.0);
         setup.set("outboxd.poll.keep.days", "7");
-        let AnyConfig::SqlServer(config) = load(setup) else {
-            panic!("expected a SQL Server configuration");
-        };
-        (Box::new(config.source), config.polling.unwrap())
+        load(setup).into_polled()
     }
 
     async fn insert(&self, key: &str) -> String {

@@ -1,8 +1,8 @@
 //! Handling of SQL Server error responses.
 
-use outboxd::model::ErrorClass;
-use outboxd::source::postgres::{Keep, Sharing};
-use outboxd::source::sqlserver::{Database, SqlServerLogin, SqlServerOptions};
+use outboxd::internals::model::ErrorClass;
+use outboxd::internals::poll::{Keep, NumberedRow, Sharing};
+use outboxd::internals::sqlserver::{Database, SqlServerLogin, SqlServerOptions};
 
 use super::queue::{queue, read_batch, row_numbers};
 use super::server::{self, connection_string};
@@ -74,10 +74,6 @@ async fn rows_received_before_error_are_discarded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[expect(
-    deprecated,
-    reason = "marking by number runs the same requests as marking by version"
-)]
 async fn mark_goes_without_a_seek_once_the_server_has_refused_one() {
     let mock = MockSqlServer::start(vec![Table::outbox_messages()]);
     let database = connect(&mock).await;
@@ -85,7 +81,13 @@ async fn mark_goes_without_a_seek_once_the_server_has_refused_one() {
     for number in [1, 2] {
         mock.write("CLM-1", "ClaimSubmitted");
         mock.inject_fault("FORCESEEK", FaultKind::Error(NO_PLAN));
-        assert_eq!(database.settle(&queue, &mut [number]).await.unwrap(), 1);
+        assert_eq!(
+            database
+                .mark(&queue, &mut NumberedRow::any_versions(&[number]))
+                .await
+                .unwrap(),
+            1
+        );
         assert_eq!(mock.all_faults_triggered(), number == 1);
     }
     mock.assert_no_unknown_statements();

@@ -102,7 +102,7 @@ async fn cdc_user_cannot_read_other_change_tables() {
     mock.run("EXEC sys.sp_cdc_enable_table @source_schema = N'dbo', @source_name = N'Salaries', @role_name = NULL, @supports_net_changes = 0");
     server.enable_cdc().await;
     let options = server.options();
-    let session = outboxd::source::sqlserver::Session::connect(&options, server.name());
+    let session = outboxd::internals::sqlserver::Session::connect(&options, server.name());
     let sql = "SELECT COUNT(*) FROM cdc.dbo_Salaries_CT";
     let result = session.await.unwrap().batch("reading", sql).await;
     assert_eq!(result.unwrap_err().number(), Some(229));

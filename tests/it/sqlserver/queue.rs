@@ -1,12 +1,12 @@
 //! Helpers that query the outbox table through the source's API.
 
-use outboxd::model::{Disposition, DispositionResolver, TableFilter, TableSelection};
-use outboxd::source::postgres::{
-    Keep, QueryResult, Queue, QueueColumns, QueueOptions, RowQuery, Share,
+use outboxd::internals::model::{Disposition, DispositionResolver, TableFilter, TableSelection};
+use outboxd::internals::poll::{
+    Keep, QueryResult, QueueColumns, QueueOptions, RowQuery, Share, TableMapping,
 };
-use outboxd::source::sqlserver::{Database, SqlServerError};
+use outboxd::internals::sqlserver::{Database, SqlServerError};
 
-pub async fn queue(database: &Database, keep: Keep) -> Queue {
+pub async fn queue(database: &Database, keep: Keep) -> TableMapping {
     let selection = TableFilter::new(Some("dbo.OutboxMessages"), None).unwrap();
     let selection = TableSelection::new(selection);
     let selection = selection.routed(
@@ -26,7 +26,7 @@ pub async fn queue(database: &Database, keep: Keep) -> Queue {
 
 pub async fn read_batch(
     database: &Database,
-    queue: &Queue,
+    queue: &TableMapping,
     share: &Share,
     excluded: &[i64],
 ) -> Result<QueryResult, SqlServerError> {

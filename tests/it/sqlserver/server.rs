@@ -8,8 +8,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use outboxd::config::{self, AnyConfig, Environment};
-use outboxd::source::sqlserver::{Session, SqlServerOptions, row_to_text};
+use outboxd::internals::LoadedFile;
+use outboxd::internals::config::Environment;
+use outboxd::internals::sqlserver::{Session, SqlServerOptions, row_to_text};
 use serde_json::json;
 use tiberius::ToSql;
 use tokio::sync::{Mutex, MutexGuard};
@@ -394,11 +395,7 @@ fn load_options(mut setup: Setup) -> SqlServerOptions {
     setup.set("outboxd.source.mode", "poll");
     let file = setup.write_connector_file();
     let broker = ["bootstrap.servers=localhost:1".to_owned()];
-    let loaded = config::load(&file, None, &broker, &Environment::from_process());
-    match loaded.expect("a connection string").config {
-        AnyConfig::SqlServer(config) => config.source,
-        _ => unreachable!("connector.class selects SQL Server"),
-    }
+    LoadedFile::new(&file, &broker, &Environment::from_process()).into_sql_server()
 }
 
 async fn connect(connection: &str, database: &str) -> Session {

@@ -44,7 +44,7 @@ async fn replace_frozen_instance(instances: &str) {
     let status = setups[1].run_command("status", &[]);
     assert!(status.stdout.contains(&kill), "{status}");
     let administrator = options(&administrator_connection_string(&mock), DATABASE);
-    let administrator = outboxd::source::sqlserver::Session::connect(&administrator, DATABASE);
+    let administrator = outboxd::internals::sqlserver::Session::connect(&administrator, DATABASE);
     administrator
         .await
         .unwrap()

@@ -65,19 +65,9 @@ const ALLOWED_IMPORTS: [(&str, &[&str]); 21] = [
         &["model", "source", "sink", "config", "ops", "relay"],
     ),
     (
-        "compat",
+        "internals",
         &[
-            "driver",
-            "model",
-            "token",
-            "source",
-            "router",
-            "convert",
-            "sink",
-            "translate",
-            "config",
-            "ops",
-            "relay",
+            "model", "token", "source", "router", "convert", "sink", "config", "relay",
         ],
     ),
 ];
@@ -204,16 +194,10 @@ fn is_allowed(importer: &[&str], path: &[&str]) -> bool {
     }
 }
 
-/// Returns the paths that a file imports, without its re-exports from `compat`. Those keep
-/// deprecated items at their released paths, but are never used internally.
-fn imported_paths(file: &str, text: &str) -> Vec<String> {
-    referenced_paths(file, &text.replace("pub use crate::compat::", "pub use "))
-}
-
 /// Returns the imports in a file that violate a layering rule.
 fn forbidden_imports(file: &str, text: &str) -> Vec<String> {
     let importer = module_path(file);
-    let mut paths = imported_paths(file, text);
+    let mut paths = referenced_paths(file, text);
     paths.retain(|path| !is_allowed(&importer, &Vec::from_iter(path.split("::"))));
     paths
 }
@@ -246,7 +230,7 @@ fn top_level_modules_have_no_import_cycle() {
         let Some(&from) = module_path(&file).first() else {
             continue;
         };
-        for path in imported_paths(&file, &text) {
+        for path in referenced_paths(&file, &text) {
             let to = path.split("::").next().unwrap();
             if to != from && graph.contains_key(to) {
                 graph.get_mut(from).unwrap().insert(to.to_owned());
@@ -339,7 +323,7 @@ fn forbidden_imports_are_reported() {
         ("source/postgres.rs", "crate::relay::Stop"),
         ("cli/status.rs", "crate::source::postgres::Database"),
         ("relay/audit.rs", "crate::driver::select"),
-        ("cli/check.rs", "crate::compat::polling::PolledConfig"),
+        ("cli/check.rs", "crate::internals::Connector"),
     ] {
         assert_eq!(
             forbidden_imports(file, &format!("use {import};")).len(),
@@ -357,7 +341,7 @@ const SOURCE_SELECTORS: [&str; 7] = [
     "config/explain/differences.rs",
     "driver.rs",
     "cli/init/",
-    "compat/",
+    "internals.rs",
 ];
 
 #[test]

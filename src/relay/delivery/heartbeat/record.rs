@@ -11,7 +11,7 @@ use crate::relay::delivery::schemas::request_schema;
 use crate::relay::error::{Failure, HeartbeatError};
 use crate::router::{ChainError, ConnectRecord, Part, RouteError, RoutingKey, TransformChain};
 use crate::translate::avro::{AvroSerializers, Form};
-use crate::translate::{EventProblem, Pipeline, RecordError, TranslationFailure};
+use crate::translate::{EventProblem, Pipeline, TranslationFailure};
 
 /// The parts of a heartbeat record other than its timestamp.
 pub(super) struct HeartbeatRecord {
@@ -120,7 +120,7 @@ impl HeartbeatRecord {
 
 /// Returns why the transforms cannot handle heartbeats. Only an unusable topic is an error.
 fn explain_omission(failure: TranslationFailure) -> Result<String, RouteError> {
-    let TranslationFailure::Record(RecordError::Event(EventProblem::Route(error))) = failure else {
+    let TranslationFailure::Event(EventProblem::Route(error)) = failure else {
         return Ok(describe(failure));
     };
     match error {
@@ -134,7 +134,8 @@ fn explain_omission(failure: TranslationFailure) -> Result<String, RouteError> {
 fn describe(failure: TranslationFailure) -> String {
     match failure {
         TranslationFailure::Schema(rejection) => rejection.to_string(),
-        TranslationFailure::Record(error) => error.to_string(),
+        TranslationFailure::Event(problem) => problem.to_string(),
+        TranslationFailure::Other(error) => error.to_string(),
         TranslationFailure::Transform(message) => message,
         other => format!("{other:?}"),
     }

@@ -65,7 +65,8 @@ pub(super) async fn inspect(
     let visible = catalog::tables(connection).await?;
     let unmatched = options.tables.unmatched(&Vec::from_iter(&visible));
     let unmatched = unmatched.map_err(|error| MySqlError::Unusable(error.to_string()))?;
-    let mut findings = unmatched_entries(&outboxes, &unmatched, options.database());
+    let database_name = options.database.as_deref().unwrap_or("*");
+    let mut findings = unmatched_entries(&outboxes, &unmatched, database_name);
     for finding in &mut findings {
         finding.mend = Some(advice(format!(
             "correct the name, create the table, or grant privileges on it, without which {account} cannot see it; \

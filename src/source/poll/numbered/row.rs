@@ -4,11 +4,11 @@ use crate::source::poll::RowHandle;
 
 /// The contents of a [`RowHandle`] whose row has a number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct NumberedRow {
+pub struct NumberedRow {
     /// The row's position in the table's order.
     pub(crate) number: i64,
     /// A source-defined value that changes whenever the event may have changed. `None` matches any
-    /// version; only the deprecated functions that take plain numbers use it.
+    /// version; only tests use it.
     pub(crate) version: Option<i64>,
 }
 
@@ -27,7 +27,8 @@ impl NumberedRow {
     }
 
     /// Returns a value that matches any version of the row with this number.
-    pub(crate) const fn any_version(number: i64) -> Self {
+    #[cfg(any(test, feature = "internals"))]
+    pub const fn any_version(number: i64) -> Self {
         Self {
             number,
             version: None,
@@ -35,7 +36,8 @@ impl NumberedRow {
     }
 
     /// Returns values that match any version of the rows with these numbers.
-    pub(crate) fn any_versions(numbers: &[i64]) -> Vec<Self> {
+    #[cfg(any(test, feature = "internals"))]
+    pub fn any_versions(numbers: &[i64]) -> Vec<Self> {
         numbers.iter().copied().map(Self::any_version).collect()
     }
 }

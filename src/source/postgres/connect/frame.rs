@@ -126,7 +126,6 @@ impl Inbound {
 }
 
 /// Additional buffer access for the fuzz targets (`tests/fuzz`).
-#[doc(hidden)]
 impl Inbound {
     /// Creates a buffer that contains `bytes`.
     pub fn holding(bytes: &[u8]) -> Self {

@@ -11,8 +11,8 @@ use crate::model::finding::{Finding, Severity};
 use crate::model::{ConnectorIdentity, ErrorClass, TableName};
 use crate::source::SourceOrigin;
 use crate::source::changes::{ChangeSession, ChangeSource, EarlierRows, Result, StoredTables};
-use crate::source::poll::interface::PollSource;
 use crate::source::sqlserver::SqlServerOptions;
+use crate::source::sqlserver::polling::findings::diagnose;
 
 /// The settings of a connector that reads change tables.
 #[derive(Clone)]
@@ -77,7 +77,7 @@ impl ChangeSource for ChangeTableSource {
     }
 
     fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Option<Finding> {
-        let mut finding = self.options.diagnose(error, class);
+        let mut finding = diagnose(error, class);
         // As in earlier releases, `check` exits with 3 even if the failure may pass.
         finding.severity = Severity::Error;
         Some(finding)

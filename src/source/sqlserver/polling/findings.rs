@@ -10,7 +10,7 @@ use crate::source::sql::{NewColumn, SqlDatabase, TableReport};
 use crate::source::sqlserver::queue::{TableDetails, grant_definitions};
 use crate::source::sqlserver::{Database, Locking, ServerState, bracketed, quoted};
 
-pub(super) fn diagnose(error: &dyn Error, class: ErrorClass) -> Finding {
+pub(in crate::source::sqlserver) fn diagnose(error: &dyn Error, class: ErrorClass) -> Finding {
     let fix = match class.is_transient() {
         true => "check the host and port, and that the server is running; `run` keeps retrying",
         false => "check the database connection settings",

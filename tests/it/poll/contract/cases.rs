@@ -1,7 +1,7 @@
 //! Test cases of the polling interface contract.
 
-use outboxd::source::poll::{DeadSelection, HeldRows, Purge, Sharing};
-use outboxd::source::table::{FetchSize, RowSelection, StoredRow};
+use outboxd::internals::poll::{DeadSelection, HeldRows, Purge, Sharing};
+use outboxd::internals::poll::{FetchSize, RowSelection, StoredRow};
 
 use super::{Fixture, Instance, MAX_ATTEMPTS, PolledEvent, SqlFixture, column_index, inspect_with};
 use crate::support::eventually;
@@ -200,7 +200,7 @@ pub(crate) async fn row_dead_after_max_attempts_can_be_retried_or_discarded<F: F
     let by_id = DeadSelection::Ids(written);
     let discarded = instance
         .session
-        .discard(&instance.table, &by_id, "obsolete");
+        .discard(&instance.table, &by_id, "obsolete", None);
     assert_eq!(discarded.await.unwrap().len(), 1);
     assert_eq!(backlog(&fixture).await, (0, 0));
 }
@@ -227,7 +227,7 @@ pub(crate) async fn discard_and_retry_that_leave_row_dead_are_refused<F: SqlFixt
     let (session, table, _) = inspect_with(&fixture, &options).await;
     for selection in [DeadSelection::All, DeadSelection::Ids(written)] {
         let error = session
-            .discard(&table, &selection, "obsolete")
+            .discard(&table, &selection, "obsolete", None)
             .await
             .unwrap_err();
         assert!(
@@ -247,7 +247,10 @@ pub(crate) async fn discard_and_retry_that_leave_row_dead_are_refused<F: SqlFixt
     );
     let none = DeadSelection::Ids(Vec::new());
     assert_eq!(
-        session.discard(&table, &none, "obsolete").await.unwrap(),
+        session
+            .discard(&table, &none, "obsolete", None)
+            .await
+            .unwrap(),
         []
     );
 
@@ -256,7 +259,7 @@ pub(crate) async fn discard_and_retry_that_leave_row_dead_are_refused<F: SqlFixt
         format!("{processed} = CURRENT_TIMESTAMP, {attempts} = 0"),
     ));
     let (session, table, _) = inspect_with(&fixture, &options).await;
-    let discarded = session.discard(&table, &DeadSelection::All, "obsolete");
+    let discarded = session.discard(&table, &DeadSelection::All, "obsolete", None);
     assert_eq!(discarded.await.unwrap().len(), 1);
     assert_eq!(backlog(&fixture).await, (0, 0));
 }

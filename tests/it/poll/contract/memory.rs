@@ -1,7 +1,7 @@
 //! Contract tests for the in-memory source used by the poll loop's unit tests.
 
-use outboxd::source::memory::MemorySource;
-use outboxd::source::poll::{PollSource, Polling};
+use outboxd::internals::poll::MemorySource;
+use outboxd::internals::poll::{PollSource, Polling};
 use serde_json::json;
 
 use super::{Fixture, contract_tests, load};
@@ -21,11 +21,9 @@ impl Fixture for MemoryFixture {
         });
         let setup =
             Setup::from_connector(connector.as_object().unwrap().clone(), Services::shared());
-        let config = load(setup).into_postgres().unwrap();
-        Self(
-            MemorySource::new(config.source.tables),
-            config.polling.unwrap(),
-        )
+        let loaded = load(setup);
+        let (_, polling) = loaded.clone().into_polled();
+        Self(MemorySource::new(loaded.into_postgres().tables), polling)
     }
 
     fn settings(&self) -> (Box<dyn PollSource>, Polling) {

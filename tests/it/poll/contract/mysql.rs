@@ -3,7 +3,7 @@
 mod locking;
 mod reading;
 
-use outboxd::source::poll::{PollSource, Polling};
+use outboxd::internals::poll::{PollSource, Polling};
 
 use super::{Fixture, MAX_ATTEMPTS, SqlFixture, contract_tests};
 use crate::mysql::polling::Polled;
@@ -116,9 +116,7 @@ impl<const IS_MARIADB: bool> SqlFixture for MySqlFixture<IS_MARIADB> {
 }
 
 fn load(setup: &Setup) -> (Box<dyn PollSource>, Polling) {
-    let sink = ["outboxd.sink.type=null".to_owned()];
-    let loaded = outboxd::config::load_polled(&setup.write_connector_file(), &sink);
-    loaded.expect("a valid configuration").unwrap()
+    setup.load_config().into_polled()
 }
 
 /// Declares the tests of one server.

@@ -3,7 +3,7 @@
 mod backlog;
 mod leases;
 
-use outboxd::source::poll::{DeadSelection, PollSource, Polling, ReadRequest, Sharing};
+use outboxd::internals::poll::{DeadSelection, PollSource, Polling, ReadRequest, Sharing};
 
 use super::{Fixture, Instance, SqlFixture, contract_tests, load};
 use crate::support::WAIT_TIMEOUT;
@@ -46,8 +46,7 @@ impl<const TABLE: usize> SqlFixture for PostgresFixture<TABLE> {
     const STATE_COLUMNS: [&str; 3] = ["processed_on_utc", "attempts", "last_error"];
 
     fn load_settings(setup: Setup) -> (Box<dyn PollSource>, Polling) {
-        let config = load(setup).into_postgres().unwrap();
-        (Box::new(config.source), config.polling.unwrap())
+        load(setup).into_polled()
     }
 
     fn connector(&self) -> Setup {
@@ -172,7 +171,10 @@ async fn discard_and_retry_that_a_trigger_undoes_are_refused() {
     fixture.0.execute(undo).await;
     let Instance { session, table, .. } = Instance::start(&fixture, Sharing::One).await;
     let all = DeadSelection::All;
-    let error = session.discard(&table, &all, "obsolete").await.unwrap_err();
+    let error = session
+        .discard(&table, &all, "obsolete", None)
+        .await
+        .unwrap_err();
     assert!(error.to_string().contains("cannot discard"), "{error}");
     let error = session.retry(&table, &all).await.unwrap_err();
     assert!(error.to_string().contains("cannot retry"), "{error}");

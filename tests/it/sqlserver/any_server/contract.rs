@@ -1,7 +1,6 @@
 //! The polling interface contract on tables without row numbers.
 
-use outboxd::config::AnyConfig;
-use outboxd::source::poll::{PollSource, Polling};
+use outboxd::internals::poll::{PollSource, Polling};
 
 use crate::poll::contract::{Fixture, SqlFixture, load};
 use crate::sqlserver::events::{COMPOSITE_KEY, Events, UUID_KEY};
@@ -47,10 +46,7 @@ impl SqlFixture for EventsFixture<false> {
     }
 
     fn load_settings(setup: Setup) -> (Box<dyn PollSource>, Polling) {
-        let AnyConfig::SqlServer(config) = load(setup) else {
-            panic!("expected a SQL Server configuration");
-        };
-        (Box::new(config.source), config.polling.unwrap())
+        load(setup).into_polled()
     }
 }
 

@@ -1,12 +1,7 @@
 //! Tests of the individual SQL statements that the source executes.
 
-#![expect(
-    deprecated,
-    reason = "marking by number runs the same requests as marking by version"
-)]
-
-use outboxd::source::postgres::{DeadSelection, Keep, RowQuery, Share, Sharing};
-use outboxd::source::sqlserver::Database;
+use outboxd::internals::poll::{DeadSelection, Keep, NumberedRow, RowQuery, Share, Sharing};
+use outboxd::internals::sqlserver::Database;
 
 use crate::sqlserver::queue::{queue, read_batch, row_numbers};
 use crate::sqlserver::server::TestServer;
@@ -34,11 +29,11 @@ async fn reads_skip_uncommitted_rows_and_rows_are_marked_once() {
     assert_eq!(row_numbers(&batch), [second.number]);
     let row = batch.rows[0].row();
     assert_eq!(
-        row.text(1).unwrap(),
+        row.get(1).unwrap(),
         Some(second.id.as_str()),
         "the id should be in upper case"
     );
-    assert_eq!(row.text(4).unwrap(), Some("CLM-2"));
+    assert_eq!(row.get(4).unwrap(), Some("CLM-2"));
     late.commit().await;
     let batch = read_batch(&database, &queue, &share, &[second.number])
         .await
@@ -49,9 +44,21 @@ async fn reads_skip_uncommitted_rows_and_rows_are_marked_once() {
         "a late commit should also be read"
     );
 
-    let mut both = [second.number, first.number];
-    assert_eq!(database.settle(&queue, &mut both).await.unwrap(), 2);
-    assert_eq!(database.settle(&queue, &mut both).await.unwrap(), 0);
+    let both = [second.number, first.number];
+    assert_eq!(
+        database
+            .mark(&queue, &mut NumberedRow::any_versions(&both))
+            .await
+            .unwrap(),
+        2
+    );
+    assert_eq!(
+        database
+            .mark(&queue, &mut NumberedRow::any_versions(&both))
+            .await
+            .unwrap(),
+        0
+    );
     let batch = read_batch(&database, &queue, &share, &[]).await.unwrap();
     assert!(batch.rows.is_empty());
     assert_eq!(
@@ -73,7 +80,13 @@ async fn mark_does_not_wait_for_an_open_insert() {
         for _ in 0..11 {
             numbers.push(server.write("CLM-2", "ClaimSubmitted").await.number);
         }
-        assert_eq!(database.settle(&queue, &mut numbers).await.unwrap(), 11);
+        assert_eq!(
+            database
+                .mark(&queue, &mut NumberedRow::any_versions(&numbers))
+                .await
+                .unwrap(),
+            11
+        );
     }
     open.commit().await;
     server.assert_no_unknown_statements();
@@ -86,7 +99,11 @@ async fn dead_row_can_be_listed_retried_and_discarded() {
     let queue = queue(&database, Keep::Days(7)).await;
     let written = server.write("CLM-1", "ClaimSubmitted").await;
     for attempts in [1, 2] {
-        let rejection = database.refuse(&queue, written.number, "too large");
+        let rejection = database.record_rejection(
+            &queue,
+            NumberedRow::any_version(written.number),
+            "too large",
+        );
         assert_eq!(rejection.await.unwrap(), Some(attempts));
     }
     assert_eq!(database.dead_keys(&queue, 10).await.unwrap(), ["CLM-1"]);
@@ -163,9 +180,12 @@ async fn instances_share_keys_and_disconnect_releases_locks() {
         (second.size() == 64).then_some(())
     })
     .await;
-    let mut row_ids = vec![1, 2, 3];
+    let row_ids = [1, 2, 3];
     assert_eq!(
-        second_db.settle(&queue, &mut row_ids).await.unwrap(),
+        second_db
+            .mark(&queue, &mut NumberedRow::any_versions(&row_ids))
+            .await
+            .unwrap(),
         3,
         "the rows should be deleted"
     );

@@ -1,6 +1,6 @@
 //! The locks that polling takes on MySQL and MariaDB, and those that it meets.
 
-use outboxd::source::poll::{DeadSelection, Purge, Sharing};
+use outboxd::internals::poll::{DeadSelection, Purge, Sharing};
 
 use super::super::{Fixture, Instance, cases};
 use super::{BINARY_KEY, COMPOSITE_KEY, CONVENTIONAL, MySqlFixture};
@@ -59,7 +59,14 @@ async fn poll_between_inserts<const SERVER: bool, const TABLE: usize>(
         assert_eq!(instance.mark(&read[1..]).await, 7);
         let (session, table) = (&instance.session, &instance.table);
         let first = DeadSelection::Ids(vec![read[0].id.clone()]);
-        assert_eq!(session.discard(table, &first, "").await.unwrap().len(), 1);
+        assert_eq!(
+            session
+                .discard(table, &first, "", None)
+                .await
+                .unwrap()
+                .len(),
+            1
+        );
         // Without a time of delivery, rows expire by their creation time.
         let expired = if keep == "1" && TABLE != CONVENTIONAL {
             8

@@ -1,6 +1,6 @@
 //! What reads return on MySQL and MariaDB, and what they cost.
 
-use outboxd::source::poll::{Batch, HeldRows, ReadRequest, Sharing};
+use outboxd::internals::poll::{Batch, HeldRows, ReadRequest, Sharing};
 
 use super::super::{Fixture, Instance, PolledEvent};
 use super::{BINARY_KEY, MySqlFixture};

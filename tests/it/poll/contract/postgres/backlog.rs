@@ -1,6 +1,6 @@
 //! Reads of a backlog that is larger than one batch.
 
-use outboxd::source::poll::{ReadRequest, Sharing};
+use outboxd::internals::poll::{ReadRequest, Sharing};
 
 use super::{CONVENTIONAL, PostgresFixture, UUID_KEY};
 use crate::poll::contract::{Fixture, Instance};

@@ -1,6 +1,6 @@
 //! The contract and fencing for instances that coordinate through a lease table.
 
-use outboxd::source::poll::{RowHandle, Sharing};
+use outboxd::internals::poll::{RowHandle, Sharing};
 
 use super::{Fixture, Instance, LEASED, PostgresFixture, contract_tests};
 
