@@ -49,6 +49,14 @@ const ROW: [Value<'static>; 5] = [
     Value::Text(br#"{"amount": 1250.50}"#),
 ];
 
+fn to_settings(options: Options) -> RouterSettings {
+    RouterSettings::new(options, Arc::default())
+}
+
+fn resolve_plan(options: &Options, relation: &Relation) -> Result<Plan, PlanError> {
+    Plan::resolve(&to_settings(options.clone()), relation, &Default::default())
+}
+
 /// Returns `ROW` with a different route value.
 fn row_with_route(value: Value<'_>) -> Row<'_> {
     let mut values = ROW.to_vec();
@@ -58,7 +66,7 @@ fn row_with_route(value: Value<'_>) -> Row<'_> {
 
 #[test]
 fn row_maps_to_topic_key_value_and_headers() {
-    let mut router = Router::with_settings(options("type:header:eventType").into());
+    let mut router = Router::with_settings(to_settings(options("type:header:eventType")));
     let plan = router.plan(&outbox()).unwrap();
     let row = Row::new(ROW);
     let routed = router.route(&plan, &row).unwrap();
@@ -74,8 +82,9 @@ fn row_maps_to_topic_key_value_and_headers() {
 /// Based on the recording `header-same-twice`.
 #[test]
 fn headers_keep_the_configured_order_and_may_repeat() {
-    let mut router =
-        Router::with_settings(options("type:header,type:header:t2,aggregate_id:header:id").into());
+    let mut router = Router::with_settings(to_settings(options(
+        "type:header,type:header:t2,aggregate_id:header:id",
+    )));
     let plan = router.plan(&outbox()).unwrap();
     let row = Row::new(ROW);
     let headers: Vec<_> = router.route(&plan, &row).unwrap().headers().collect();
@@ -93,7 +102,7 @@ fn headers_keep_the_configured_order_and_may_repeat() {
 
 #[test]
 fn nulls_are_allowed_except_in_the_route_column() {
-    let mut router = Router::with_settings(options("type:header").into());
+    let mut router = Router::with_settings(to_settings(options("type:header")));
     let plan = router.plan(&outbox()).unwrap();
     let row = Row::new([Value::Null, ROW[1], Value::Null, Value::Null, Value::Null]);
     let routed = router.route(&plan, &row).unwrap();
@@ -114,7 +123,7 @@ fn nulls_are_allowed_except_in_the_route_column() {
 
 #[test]
 fn topic_cache_is_reused_and_bounded() {
-    let mut router = Router::with_settings(options("type:header").into());
+    let mut router = Router::with_settings(to_settings(options("type:header")));
     let plan = router.plan(&outbox()).unwrap();
     let mut resolve = |value: &str| {
         let row = row_with_route(Value::Text(value.as_bytes()));
@@ -134,7 +143,7 @@ fn topic_cache_is_reused_and_bounded() {
 
 #[test]
 fn invalid_topic_is_poison_and_not_cached() {
-    let mut router = Router::with_settings(options("type:header").into());
+    let mut router = Router::with_settings(to_settings(options("type:header")));
     let plan = router.plan(&outbox()).unwrap();
     let error = router
         .route(&plan, &row_with_route(Value::Text(b"has space")))
@@ -153,7 +162,7 @@ fn invalid_topic_is_poison_and_not_cached() {
 
 #[test]
 fn column_count_mismatch_is_fatal() {
-    let mut router = Router::with_settings(options("type:header").into());
+    let mut router = Router::with_settings(to_settings(options("type:header")));
     let plan = router.plan(&outbox()).unwrap();
     let error = router.route(&plan, &Row::new([Value::Null])).unwrap_err();
     assert_eq!(error.class(), ErrorClass::Fatal);
@@ -178,7 +187,7 @@ fn missing_column_error_lists_option_and_available_columns() {
     for (option, mutate) in cases {
         let mut options = options("type:header");
         mutate(&mut options);
-        let error = Router::with_settings(options.into())
+        let error = Router::with_settings(to_settings(options))
             .plan(&outbox())
             .unwrap_err();
         assert_eq!(error.class(), ErrorClass::Fatal);
@@ -196,7 +205,7 @@ fn missing_column_error_lists_option_and_available_columns() {
 fn only_missing_additional_columns_can_be_ignored() {
     let mut options = options("nope:header,type:header");
     options.missing_column = MissingColumn::Ignore;
-    let plan = Plan::new(&options, &outbox()).unwrap();
+    let plan = resolve_plan(&options, &outbox()).unwrap();
     let names: Vec<&str> = plan
         .headers()
         .iter()
@@ -204,14 +213,14 @@ fn only_missing_additional_columns_can_be_ignored() {
         .collect();
     assert_eq!(names, ["id", "type"]);
     options.key_column = "nope".to_owned();
-    assert!(Plan::new(&options, &outbox()).is_err());
+    assert!(resolve_plan(&options, &outbox()).is_err());
 }
 
 #[test]
 fn column_names_are_case_sensitive() {
     let mut options = options("type:header");
     options.key_column = "AGGREGATE_ID".to_owned();
-    assert!(Plan::new(&options, &outbox()).is_err());
+    assert!(resolve_plan(&options, &outbox()).is_err());
 }
 
 #[test]
@@ -225,7 +234,7 @@ fn route_column_must_be_a_string() {
         ]);
         let mut options = options("k:header");
         options.key_column = "k".to_owned();
-        Plan::new(&options, &table)
+        resolve_plan(&options, &table)
     };
     let citext = TypeOid(16_500);
     for type_oid in [
@@ -260,7 +269,7 @@ fn placements_resolve_to_column_indexes() {
     let mut options = options("type:envelope:eventType,type:header,aggregate_id:partition");
     options.timestamp_column = Some("payload".to_owned());
     options.version_column = Some("id".to_owned());
-    let plan = Plan::new(&options, &outbox()).unwrap();
+    let plan = resolve_plan(&options, &outbox()).unwrap();
     let envelope: Vec<_> = plan
         .envelope()
         .iter()
@@ -280,11 +289,11 @@ fn placements_resolve_to_column_indexes() {
     options.placements = parse_placements("type:header").unwrap();
     options.version_column = Some("nope".to_owned());
     assert_eq!(
-        Plan::new(&options, &outbox()).unwrap().version_column(),
+        resolve_plan(&options, &outbox()).unwrap().version_column(),
         None
     );
     options.timestamp_column = Some("nope".to_owned());
-    let error = Plan::new(&options, &outbox()).unwrap_err().to_string();
+    let error = resolve_plan(&options, &outbox()).unwrap_err().to_string();
     assert!(
         error.contains("(specified by table.field.event.timestamp)"),
         "{error}"
@@ -295,8 +304,8 @@ fn placements_resolve_to_column_indexes() {
 fn excluded_column_is_treated_as_missing() {
     let mut options = options("type:header");
     options.columns = NameFilter::Exclude(PatternList::new(r"public\.outbox\.TYPE").unwrap());
-    let error = Plan::new(&options, &outbox()).unwrap_err().to_string();
+    let error = resolve_plan(&options, &outbox()).unwrap_err().to_string();
     assert!(error.contains("column 'type' (specified by"), "{error}");
     options.columns = NameFilter::Include(PatternList::new(r"public\.outbox\..*").unwrap());
-    assert!(Plan::new(&options, &outbox()).is_ok());
+    assert!(resolve_plan(&options, &outbox()).is_ok());
 }

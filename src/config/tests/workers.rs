@@ -70,7 +70,7 @@ fn summarise(fixture: &ConfigFixture) -> String {
 fn worker_name(fixture: &ConfigFixture) -> String {
     let environment = fixture.variables.iter().cloned().collect();
     let worker = fixture.worker.as_deref();
-    let explanation = explain_file(&fixture.connector, worker, &[], &environment);
+    let explanation = explain(&fixture.connector, worker, &[], &environment);
     let directory = format!("{}/", fixture.dir.path().display());
     explanation.worker.unwrap().replace(&directory, "")
 }

@@ -230,7 +230,7 @@ impl Outbox {
     }
 
     /// Marks these versions of the events as published. Returns the number of events marked.
-    pub(crate) async fn mark(&self, events: &[NumberedRow]) -> Result<u64, CosmosError> {
+    pub async fn mark(&self, events: &[NumberedRow]) -> Result<u64, CosmosError> {
         let now = OffsetDateTime::now_utc();
         let mut events_by_key: HashMap<PartitionKey, Vec<(i64, TrackedEvent)>> = HashMap::new();
         for event in events {
@@ -320,7 +320,7 @@ impl Outbox {
 
     /// Records a failed attempt for this version of an event. Returns the new attempt count, or
     /// `None` if the event has changed.
-    pub(crate) async fn record_rejection(
+    pub async fn record_rejection(
         &self,
         event: NumberedRow,
         reason: &str,

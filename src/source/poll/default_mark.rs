@@ -25,7 +25,7 @@ pub(in crate::source) enum DefaultRow {
 
 /// One of the newest rows of a table whose defaults may look delivered.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct NewestRow {
+pub struct NewestRow {
     /// The value of the first order column.
     pub(crate) position: String,
     pub(crate) looks_delivered: bool,

@@ -27,7 +27,7 @@ const FIRST_SEARCH_ROWS: usize = 8192;
 /// therefore fail there for exactly the rows that make a read fail, with [`RowFailure::Refused`],
 /// and must not evaluate a maskable expression in any other method. No method may change a row.
 #[async_trait]
-pub(crate) trait Evaluator: Sync {
+pub trait Evaluator: Sync {
     /// Returns the options whose expressions can fail for one row, and can be masked.
     fn maskable_options(&self, table: &TableMapping) -> Vec<String>;
 

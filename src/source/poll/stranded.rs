@@ -15,7 +15,7 @@ use crate::source::DatabaseError;
 
 /// The stranded rows of a table, or of a part of it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct StrandedRows {
+pub struct StrandedRows {
     pub(crate) count: u64,
     /// The status column, if there is one.
     pub(crate) column: Option<String>,

@@ -222,7 +222,10 @@ async fn rejected_event_counts_attempts_and_blocks_key_when_dead() {
         let (number, event) = &batch.events[0];
         assert_eq!((event.key(), event.attempts), ("ORD-001", attempt - 1));
         assert_eq!(
-            outbox.refuse(*number, "too large").await.unwrap(),
+            outbox
+                .record_rejection(NumberedRow::any_version(*number), "too large")
+                .await
+                .unwrap(),
             Some(attempt)
         );
     }

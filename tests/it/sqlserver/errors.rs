@@ -1,10 +1,10 @@
 //! Handling of SQL Server error responses.
 
 use outboxd::internals::model::ErrorClass;
-use outboxd::internals::poll::{Keep, NumberedRow, Sharing};
+use outboxd::internals::poll::{Keep, Sharing};
 use outboxd::internals::sqlserver::{Database, SqlServerLogin, SqlServerOptions};
 
-use super::queue::{queue, read_batch, row_numbers};
+use super::queue::{queue, read_batch, read_handles, row_numbers};
 use super::server::{self, connection_string};
 use crate::sqlserver_mock::table::Table;
 use crate::sqlserver_mock::{DATABASE, DEADLOCK, FAILOVER, FaultKind, MockSqlServer, NO_PLAN};
@@ -80,14 +80,10 @@ async fn mark_goes_without_a_seek_once_the_server_has_refused_one() {
     let queue = queue(&database, Keep::Days(7)).await;
     for number in [1, 2] {
         mock.write("CLM-1", "ClaimSubmitted");
+        let rows = read_handles(&database, &queue).await;
         mock.inject_fault("FORCESEEK", FaultKind::Error(NO_PLAN));
-        assert_eq!(
-            database
-                .mark(&queue, &mut NumberedRow::any_versions(&[number]))
-                .await
-                .unwrap(),
-            1
-        );
+        let marked = database.mark_delivered(&queue, &rows).await;
+        assert_eq!(marked.unwrap(), Some(1));
         assert_eq!(mock.all_faults_triggered(), number == 1);
     }
     mock.assert_no_unknown_statements();

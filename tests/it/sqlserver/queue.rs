@@ -2,7 +2,7 @@
 
 use outboxd::internals::model::{Disposition, DispositionResolver, TableFilter, TableSelection};
 use outboxd::internals::poll::{
-    Keep, QueryResult, QueueColumns, QueueOptions, RowQuery, Share, TableMapping,
+    Keep, QueryResult, QueueColumns, QueueOptions, RowHandle, RowQuery, Share, TableMapping,
 };
 use outboxd::internals::sqlserver::{Database, SqlServerError};
 
@@ -39,4 +39,12 @@ pub async fn read_batch(
 
 pub fn row_numbers(batch: &QueryResult) -> Vec<i64> {
     batch.rows.iter().map(|row| row.number).collect()
+}
+
+/// Returns the current versions of the pending rows.
+pub async fn read_handles(database: &Database, queue: &TableMapping) -> Vec<RowHandle> {
+    let share = Share::unclaimed(queue.relation().id);
+    let batch = read_batch(database, queue, &share, &[]).await.unwrap();
+    let rows = batch.rows.into_iter();
+    rows.map(|row| row.into_polled().handle).collect()
 }

@@ -14,7 +14,7 @@ const BOOKKEEPING_WORDS: &str = "attempt attempts retry retries tries times erro
 
 /// The effects of a mapping, which a source has determined without changing a row.
 #[derive(Default)]
-pub(crate) struct Rehearsal {
+pub struct Rehearsal {
     /// The rows that would be sent now, or `None` if the source cannot select them.
     pub(crate) ready: Option<RowCondition>,
     /// The rows that are pending, but not due.

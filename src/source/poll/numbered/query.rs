@@ -28,7 +28,7 @@ impl QueuedRow {
         }
     }
 
-    pub(in crate::source::poll) fn into_polled(self) -> PolledRow {
+    pub fn into_polled(self) -> PolledRow {
         let handle = RowHandle::new(RowId::from_number(self.number), self.version);
         PolledRow::new(handle, self.row)
     }

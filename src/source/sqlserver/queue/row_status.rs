@@ -5,9 +5,7 @@ use super::access_path::AccessPath;
 use super::identity::{Identity, pad};
 use super::parameters::Parameters;
 use super::rows::version_expression;
-use crate::source::poll::findings::ineffective_mark;
-use crate::source::poll::numbered::NumberedRow;
-use crate::source::poll::{Rejection, RowHandle, RowId, TableMapping};
+use crate::source::poll::{Rejection, RowHandle, TableMapping};
 use crate::source::sql::{RowChange, SqlDatabase};
 use crate::source::sqlserver::SqlServerError;
 
@@ -16,17 +14,6 @@ const RECORDING_FAILURE: &str = "recording a failed delivery attempt";
 
 /// Makes a write fail instead of waiting for a row lock. It lasts for one call of `sp_executesql`.
 pub(super) const WITHOUT_WAITING: &str = "SET LOCK_TIMEOUT 2; ";
-
-/// A row and the version of it that may be changed. `None` matches any version.
-type Target = (RowId, Option<i64>);
-
-fn handle_target(row: &RowHandle) -> Target {
-    (row.id().clone(), Some(row.version()))
-}
-
-fn numbered_target(row: &NumberedRow) -> Target {
-    (RowId::from_number(row.number), row.version)
-}
 
 impl Database {
     /// Applies a change to those of `rows` that meet its condition, and returns their number. If
@@ -66,38 +53,18 @@ SELECT @result"
 
     /// Marks these row versions as delivered, or deletes them. Returns the number of affected rows,
     /// which excludes rows that another session has changed, or `None` if one would stay pending.
-    pub(in crate::source::sqlserver) async fn mark_delivered(
+    pub async fn mark_delivered(
         &self,
         mapping: &TableMapping,
         rows: &[RowHandle],
     ) -> Result<Option<u64>, SqlServerError> {
-        let targets = rows.iter().map(handle_target).collect();
-        self.mark_targets(mapping, targets, WITHOUT_WAITING).await
-    }
-
-    /// Like [`Self::mark_delivered`], for numbered rows. It waits for their locks.
-    pub(crate) async fn mark(
-        &self,
-        mapping: &TableMapping,
-        rows: &mut [NumberedRow],
-    ) -> Result<u64, SqlServerError> {
-        let targets = rows.iter().map(numbered_target).collect();
-        let count = self.mark_targets(mapping, targets, "").await?;
-        count.ok_or_else(|| SqlServerError::Unusable(ineffective_mark(mapping).to_string()))
-    }
-
-    async fn mark_targets(
-        &self,
-        mapping: &TableMapping,
-        mut targets: Vec<Target>,
-        settings: &str,
-    ) -> Result<Option<u64>, SqlServerError> {
-        targets.sort_by_key(|(id, _)| id.number());
+        let mut targets = rows.to_vec();
+        targets.sort_by_key(|row| row.id().number());
         let (builder, identity) = (Database::sql(mapping), Identity::of(mapping));
         let mut marked_count = 0;
         for targets in targets.chunks(identity.max_rows()) {
             let mut parameters = Parameters::default();
-            let rows = identity.is_one_of(targets.iter().map(|(id, _)| id), &mut parameters);
+            let rows = identity.is_one_of(targets.iter().map(RowHandle::id), &mut parameters);
             let versions = version_test(mapping, targets, &mut parameters);
             let change = RowChange {
                 assignments: builder.mark_assignments(),
@@ -106,8 +73,14 @@ SELECT @result"
                 max_rows: None,
             };
             let selection = (&*rows, &*versions);
-            let mark =
-                self.change_state(MARKING, mapping, &change, selection, &parameters, settings);
+            let mark = self.change_state(
+                MARKING,
+                mapping,
+                &change,
+                selection,
+                &parameters,
+                WITHOUT_WAITING,
+            );
             let Some(count) = mark.await? else {
                 return Ok(None);
             };
@@ -126,37 +99,16 @@ SELECT @result"
     }
 
     /// See [`PollSession::record_rejection`](crate::source::poll::interface::PollSession::record_rejection).
-    pub(in crate::source::sqlserver) async fn reject(
+    pub async fn reject(
         &self,
         mapping: &TableMapping,
         row: &RowHandle,
         rejection: Rejection<'_>,
     ) -> Result<Option<i32>, SqlServerError> {
-        self.reject_target(mapping, handle_target(row), rejection)
-            .await
-    }
-
-    /// Like [`Self::reject`], for a numbered row whose table counts its rejections.
-    pub(crate) async fn record_rejection(
-        &self,
-        mapping: &TableMapping,
-        row: NumberedRow,
-        reason: &str,
-    ) -> Result<Option<i32>, SqlServerError> {
-        let rejection = Rejection { reason, count: 1 };
-        self.reject_target(mapping, numbered_target(&row), rejection)
-            .await
-    }
-
-    async fn reject_target(
-        &self,
-        mapping: &TableMapping,
-        target: Target,
-        rejection: Rejection<'_>,
-    ) -> Result<Option<i32>, SqlServerError> {
+        let targets = std::slice::from_ref(row);
         let (builder, mut parameters) = (Self::sql(mapping), Parameters::default());
-        let row = Identity::of(mapping).is_one_of([&target.0].into_iter(), &mut parameters);
-        let versions = version_test(mapping, &[target], &mut parameters);
+        let row = Identity::of(mapping).is_one_of([row.id()].into_iter(), &mut parameters);
+        let versions = version_test(mapping, targets, &mut parameters);
         let Some(steps) = builder.rejection(rejection, |text| parameters.add(text.to_owned()))
         else {
             return Ok(None);
@@ -200,16 +152,16 @@ fn count_and_lock(path: AccessPath, table: &str, rows: &str, condition: &str) ->
     format!("SELECT COUNT(*) FROM {source} WHERE {rows} AND {condition}")
 }
 
-/// Returns `AND` and the condition that a row has one of these versions, or nothing if any will do.
-fn version_test(mapping: &TableMapping, targets: &[Target], parameters: &mut Parameters) -> String {
-    let versions: Option<Vec<i64>> = targets.iter().map(|(_, version)| *version).collect();
-    let Some(versions) = versions else {
-        return String::new();
-    };
+/// Returns `AND` and the condition that a row has one of these versions.
+fn version_test(
+    mapping: &TableMapping,
+    targets: &[RowHandle],
+    parameters: &mut Parameters,
+) -> String {
+    let versions = targets.iter().map(RowHandle::version);
     // The version hash covers the identity, so the two lists need not be paired. With a plain `IN`
     // list, the server would recompute the hash for each element.
-    let versions =
-        pad(versions.into_iter()).map(|version| format!("({})", parameters.add(version)));
+    let versions = pad(versions).map(|version| format!("({})", parameters.add(version)));
     format!(
         " AND {} IN (SELECT version FROM (VALUES {}) AS sent (version))",
         version_expression(mapping),

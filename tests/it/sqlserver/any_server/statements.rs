@@ -1,9 +1,9 @@
 //! Tests of the individual SQL statements that the source executes.
 
-use outboxd::internals::poll::{DeadSelection, Keep, NumberedRow, RowQuery, Share, Sharing};
+use outboxd::internals::poll::{DeadSelection, Keep, Rejection, RowQuery, Share, Sharing};
 use outboxd::internals::sqlserver::Database;
 
-use crate::sqlserver::queue::{queue, read_batch, row_numbers};
+use crate::sqlserver::queue::{queue, read_batch, read_handles, row_numbers};
 use crate::sqlserver::server::TestServer;
 use crate::sqlserver_mock::application::{ADD_LEASE_COLUMN, LEASE_ALL_ROWS};
 
@@ -44,21 +44,11 @@ async fn reads_skip_uncommitted_rows_and_rows_are_marked_once() {
         "a late commit should also be read"
     );
 
-    let both = [second.number, first.number];
-    assert_eq!(
-        database
-            .mark(&queue, &mut NumberedRow::any_versions(&both))
-            .await
-            .unwrap(),
-        2
-    );
-    assert_eq!(
-        database
-            .mark(&queue, &mut NumberedRow::any_versions(&both))
-            .await
-            .unwrap(),
-        0
-    );
+    let both = read_handles(&database, &queue).await;
+    for expected in [2, 0] {
+        let marked = database.mark_delivered(&queue, &both).await;
+        assert_eq!(marked.unwrap(), Some(expected));
+    }
     let batch = read_batch(&database, &queue, &share, &[]).await.unwrap();
     assert!(batch.rows.is_empty());
     assert_eq!(
@@ -76,17 +66,13 @@ async fn mark_does_not_wait_for_an_open_insert() {
     let open = server.begin().await;
     open.write("CLM-1", "ClaimSubmitted").await;
     for keep in [Keep::Days(7), Keep::NotAtAll] {
-        let (queue, mut numbers) = (queue(&database, keep).await, Vec::new());
+        let queue = queue(&database, keep).await;
         for _ in 0..11 {
-            numbers.push(server.write("CLM-2", "ClaimSubmitted").await.number);
+            server.write("CLM-2", "ClaimSubmitted").await;
         }
-        assert_eq!(
-            database
-                .mark(&queue, &mut NumberedRow::any_versions(&numbers))
-                .await
-                .unwrap(),
-            11
-        );
+        let rows = read_handles(&database, &queue).await;
+        let marked = database.mark_delivered(&queue, &rows).await;
+        assert_eq!(marked.unwrap(), Some(11));
     }
     open.commit().await;
     server.assert_no_unknown_statements();
@@ -99,11 +85,9 @@ async fn dead_row_can_be_listed_retried_and_discarded() {
     let queue = queue(&database, Keep::Days(7)).await;
     let written = server.write("CLM-1", "ClaimSubmitted").await;
     for attempts in [1, 2] {
-        let rejection = database.record_rejection(
-            &queue,
-            NumberedRow::any_version(written.number),
-            "too large",
-        );
+        let rows = read_handles(&database, &queue).await;
+        let (reason, count) = ("too large", 1);
+        let rejection = database.reject(&queue, &rows[0], Rejection { reason, count });
         assert_eq!(rejection.await.unwrap(), Some(attempts));
     }
     assert_eq!(database.dead_keys(&queue, 10).await.unwrap(), ["CLM-1"]);
@@ -180,15 +164,9 @@ async fn instances_share_keys_and_disconnect_releases_locks() {
         (second.size() == 64).then_some(())
     })
     .await;
-    let row_ids = [1, 2, 3];
-    assert_eq!(
-        second_db
-            .mark(&queue, &mut NumberedRow::any_versions(&row_ids))
-            .await
-            .unwrap(),
-        3,
-        "the rows should be deleted"
-    );
+    let rows = read_handles(&second_db, &queue).await;
+    let marked = second_db.mark_delivered(&queue, &rows[..3]).await;
+    assert_eq!(marked.unwrap(), Some(3), "the rows should be deleted");
     assert_eq!(server.messages().await.len(), 47);
     server.assert_no_unknown_statements();
 }
