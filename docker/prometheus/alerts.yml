@@ -150,7 +150,7 @@ groups:
         expr: outboxd_problem{cause=~"holding_slot_left|primary_moved|replicas_conflict|state_expired|table_missing|table_unlisted"} > 0
         labels: {severity: page}
         annotations:
-          runbook_url: docs/runbooks/{{ $labels.runbook }}.md
+          runbook_url: docs/runbooks/{{ $labels.runbook | reReplaceAll "^[A-Za-z-]+" "$0.md" }}
           summary: Connector {{ $labels.connector }} reports {{ $labels.cause }}.
           meaning: >-
             With table_missing, the connector has had no outbox for ten minutes, perhaps because a
@@ -169,7 +169,7 @@ groups:
         for: 10m
         labels: {severity: warn}
         annotations:
-          runbook_url: docs/runbooks/{{ $labels.runbook }}.md
+          runbook_url: docs/runbooks/{{ $labels.runbook | reReplaceAll "^[A-Za-z-]+" "$0.md" }}
           summary: Connector {{ $labels.connector }} reports {{ $labels.cause }}.
           meaning: >-
             Delivery continues, but something can later stop it, cause duplicates or fill the disk.
@@ -216,7 +216,7 @@ groups:
           outboxd_problem{cause=~"event_rejected|schema_rejected"} > 0
         labels: {severity: page}
         annotations:
-          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" }}{{ else }}poison-event{{ end }}.md
+          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}poison-event.md{{ end }}
           summary: Connector {{ $labels.connector }} encountered an event that cannot be sent.
           meaning: >-
             Delivery stopped at the event to preserve ordering; all later events are blocked.
@@ -516,7 +516,7 @@ groups:
           timestamp(ALERTS{alertstate="firing", alertname=~"OutboxdPoisonEvent|OutboxdSlotLost"}) > time() - 60
         labels: {severity: page}
         annotations:
-          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" }}{{ else }}behind{{ end }}.md
+          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}behind.md{{ end }}
           summary: >-
             Events from connector {{ $labels.connector }} are {{ $value | humanizeDuration }} late.{{ range printf "outboxd_backlog_trend{instance=%q,connector=%q} >= -1" $labels.instance $labels.connector | query }} The backlog is {{ if lt .Value 0.0 }}shrinking{{ else if gt .Value 0.0 }}growing{{ else }}unchanged{{ end }}.{{ end }}
           meaning: >-
@@ -533,7 +533,7 @@ groups:
           timestamp(ALERTS{alertstate="firing", alertname=~"OutboxdPoisonEvent|OutboxdSlotLost|OutboxdEventsLate"}) > time() - 60
         labels: {severity: page}
         annotations:
-          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" }}{{ else }}polling-behind{{ end }}.md
+          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}behind.md#polling-is-lagging{{ end }}
           summary: >-
             The oldest row in {{ $labels.table }} has been pending for {{ $value | humanizeDuration }}.{{ range printf "outboxd_backlog_trend{instance=%q,connector=%q} >= -1" $labels.instance $labels.connector | query }} The backlog is {{ if lt .Value 0.0 }}shrinking{{ else if gt .Value 0.0 }}growing{{ else }}unchanged{{ end }}.{{ end }}
           meaning: >-
@@ -559,7 +559,7 @@ groups:
           timestamp(ALERTS{alertstate="firing", alertname=~"OutboxdPoisonEvent|OutboxdSlotLost|OutboxdEventsLate|OutboxdRowsWait"}) > time() - 60
         labels: {severity: page}
         annotations:
-          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" }}{{ else }}README{{ end }}.md
+          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}README.md{{ end }}
           summary: Connector {{ $labels.connector }} is not delivering.
           meaning: >-
             The process is running, but it is waiting for the database or the broker, or has hit an
@@ -578,7 +578,7 @@ groups:
           timestamp(ALERTS{alertstate="firing", alertname=~"OutboxdPoisonEvent|OutboxdSlotLost|OutboxdEventsLate|OutboxdRowsWait|OutboxdNotReady"}) > time() - 60
         labels: {severity: page}
         annotations:
-          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" }}{{ else }}slot-inactive{{ end }}.md
+          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}restart.md#the-slot-is-inactive{{ end }}
           summary: The slot of connector {{ $labels.connector }} is inactive.
           meaning: >-
             The server retains all WAL from the slot's position until its disk is full, or until
@@ -602,7 +602,7 @@ groups:
           timestamp(ALERTS{alertstate="firing", alertname=~"OutboxdPoisonEvent|OutboxdSlotLost|OutboxdEventsLate|OutboxdRowsWait|OutboxdNotReady|OutboxdSlotInactive"}) > time() - 60
         labels: {severity: page}
         annotations:
-          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" }}{{ else }}behind{{ end }}.md
+          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}behind.md{{ end }}
           summary: Connector {{ $labels.connector }} has a backlog but is not making progress.
           meaning: >-
             There is unread WAL after the slot's position, but no event has been acknowledged and

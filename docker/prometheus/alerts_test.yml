@@ -85,7 +85,7 @@ tests:
         values: '20000000x20'
       - series: 'outboxd_last_progress_timestamp_seconds{connector="claims"}'
         values: '0x20'
-      - series: 'outboxd_problem{connector="claims",cause="table_awaited",severity="warn",runbook="table-unusable"}'
+      - series: 'outboxd_problem{connector="claims",cause="table_awaited",severity="warn",runbook="poison-event#a-table-is-unusable"}'
         values: '1x20'
     promql_expr_test:
       - expr: ALERTS{severity="page",connector="claims",alertstate="firing"}
@@ -251,20 +251,20 @@ tests:
   - name: "OutboxdNeedsAttention fires"
     interval: 1m
     input_series:
-      - series: 'outboxd_problem{connector="claims",cause="default_mark",severity="warn",runbook="polling-behind"}'
+      - series: 'outboxd_problem{connector="claims",cause="default_mark",severity="warn",runbook="behind#polling-is-lagging"}'
         values: '1x20'
     promql_expr_test:
       - expr: ALERTS{alertname="OutboxdNeedsAttention",alertstate="firing"}
         eval_time: 15m
         exp_samples:
-          - labels: 'ALERTS{alertname="OutboxdNeedsAttention",alertstate="firing",severity="warn",connector="claims",cause="default_mark",runbook="polling-behind"}'
+          - labels: 'ALERTS{alertname="OutboxdNeedsAttention",alertstate="firing",severity="warn",connector="claims",cause="default_mark",runbook="behind#polling-is-lagging"}'
             value: 1
   - name: "OutboxdNeedsAttention does not fire: the cause has its own alert"
     interval: 1m
     input_series:
-      - series: 'outboxd_problem{connector="claims",cause="default_mark",severity="warn",runbook="polling-behind"}'
+      - series: 'outboxd_problem{connector="claims",cause="default_mark",severity="warn",runbook="behind#polling-is-lagging"}'
         values: '0x20'
-      - series: 'outboxd_problem{connector="claims",cause="rows_dead",severity="warn",runbook="dead-rows"}'
+      - series: 'outboxd_problem{connector="claims",cause="rows_dead",severity="warn",runbook="poison-event#dead-rows"}'
         values: '1x20'
     promql_expr_test:
       - expr: ALERTS{alertname="OutboxdNeedsAttention",alertstate="firing"}

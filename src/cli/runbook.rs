@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn link_becomes_a_command_or_a_path() {
-        let page = Page::find(Some("publish-again")).unwrap();
+        let page = Page::find(Some("gap#republish-events")).unwrap();
         for (link, expected) in [
             ("restart.md", "`outboxd runbook restart`"),
             (

@@ -79,41 +79,41 @@ causes! {
     PositionLost: "position_lost", Page, Some("slot-lost");
     /// SQL Server's change tables do not continue from the position: changes expired or were not
     /// captured, or the table or the database was replaced.
-    ChangesExpired: "changes_expired", Page, Some("change-tables");
+    ChangesExpired: "changes_expired", Page, Some("behind#change-tables-are-lagging");
     /// MySQL's binlog does not continue from the connector's position: it was purged, damaged or
     /// reset, or belongs to another server.
     BinlogGap: "binlog_gap", Page, Some("binlog-gap");
     /// MySQL's binlog has a transaction whose events cannot be read.
-    BinlogStopped: "binlog_stopped", Page, Some("binlog-stops");
+    BinlogStopped: "binlog_stopped", Page, Some("binlog-gap#a-transaction-cannot-be-read");
     /// The database cannot be reached, is not responding, or is starting or shutting down.
     DatabaseUnavailable: "database_unavailable", Page, Some("database-unavailable");
     /// The database rejects requests because its provisioned throughput is exhausted.
-    DatabaseThrottling: "database_throttling", Page, Some("request-units");
+    DatabaseThrottling: "database_throttling", Page, Some("database-unavailable#cosmos-db-is-throttling");
     /// The database or the broker rejects the credentials or certificate, or no token can be
     /// obtained.
     AuthenticationFailed: "authentication_failed", Page, Some("credentials");
     /// No broker responds, or the destination has no leader or too few replicas.
     BrokerUnavailable: "broker_unavailable", Page, Some("broker-away");
     /// The broker delays or rejects requests because of a quota, or a memory or disk alarm.
-    BrokerThrottling: "broker_throttling", Page, Some("throttling");
+    BrokerThrottling: "broker_throttling", Page, Some("broker-away#the-broker-is-throttling");
     /// The schema registry cannot be reached, or refuses the request.
-    RegistryUnavailable: "registry_unavailable", Page, Some("schema-registry");
+    RegistryUnavailable: "registry_unavailable", Page, Some("broker-away#the-schema-registry-fails");
     /// An event's schema is incompatible or not registered.
-    SchemaRejected: "schema_rejected", Page, Some("schema-registry");
+    SchemaRejected: "schema_rejected", Page, Some("broker-away#the-schema-registry-fails");
     /// A topic, queue or exchange is missing, full or disabled, or outboxd may not write to it.
-    DestinationUnavailable: "destination_unavailable", Page, Some("topic-missing");
+    DestinationUnavailable: "destination_unavailable", Page, Some("broker-away#a-topic-is-missing-or-not-writable");
     /// No queue is bound to an event's exchange and routing key.
-    Unroutable: "unroutable", Page, Some("unroutable");
+    Unroutable: "unroutable", Page, Some("broker-away#no-queue-receives-an-event");
     /// An event cannot be read, converted or sent in its current form.
     EventRejected: "event_rejected", Page, Some("poison-event");
     /// The broker's transactions cannot be used, or another producer has taken them over.
-    ExactlyOnceFailed: "exactly_once_failed", Page, Some("exactly-once");
+    ExactlyOnceFailed: "exactly_once_failed", Page, Some("broker-away#exactly-once-delivery-fails");
     /// The broker or its client reported another error. outboxd retries with a new producer.
     ProducerFailed: "producer_failed", Page, Some("broker-away");
     /// An event is overdue, and the broker has given no reason.
     Unacknowledged: "unacknowledged", Page, Some("behind");
     /// The database withholds events until one of its standbys has received them.
-    ReplicaLagging: "replica_lagging", Page, Some("failover");
+    ReplicaLagging: "replica_lagging", Page, Some("database-unavailable#failover");
     /// A prepared XA transaction with events has held up MySQL's binlog for 30 s.
     TransactionUndecided: "transaction_undecided", Page, Some("behind");
     /// Another connector, or a dead connection of this one, holds the slot or the table.
@@ -122,17 +122,17 @@ causes! {
     /// without a snapshot; or a snapshot has sent no row for ten minutes.
     StartBlocked: "start_blocked", Page, None;
     /// A query on a polled table has not returned, usually because of a lock.
-    TableLocked: "table_locked", Page, Some("polling-behind");
+    TableLocked: "table_locked", Page, Some("behind#polling-is-lagging");
     /// A table's inserts do not reach the log that outboxd reads.
-    TableNotCaptured: "table_not_captured", Page, Some("publish-again");
+    TableNotCaptured: "table_not_captured", Page, Some("gap#republish-events");
     /// A table's columns, privileges or policies do not fit the configuration.
-    TableUnusable: "table_unusable", Page, Some("table-unusable");
+    TableUnusable: "table_unusable", Page, Some("poison-event#a-table-is-unusable");
     /// Another instance holds rows of a polled table, but has stopped working.
-    InstanceFrozen: "instance_frozen", Page, Some("instance-frozen");
+    InstanceFrozen: "instance_frozen", Page, Some("two-relays#an-instance-is-frozen");
     /// The mapping does not say whether a polled row is pending.
-    RowStateUnclear: "row_state_unclear", Page, Some("polling-behind");
+    RowStateUnclear: "row_state_unclear", Page, Some("behind#polling-is-lagging");
     /// The database cannot mark or evaluate a polled row, which holds back its key or its table.
-    RowFailed: "row_failed", Page, Some("dead-rows");
+    RowFailed: "row_failed", Page, Some("poison-event#dead-rows");
     /// The connector's file or one of its settings is invalid.
     InvalidConfiguration: "invalid_configuration", Page, None;
     /// The database does not meet a requirement. The reason gives the fix.
@@ -140,18 +140,18 @@ causes! {
     /// Any other error.
     Other: "other", Page, None;
     /// The connector is paused, and the database retains its log meanwhile.
-    PausedRetainingLog: "paused_retaining_log", Page, Some("slot-inactive");
+    PausedRetainingLog: "paused_retaining_log", Page, Some("restart#the-slot-is-inactive");
     /// The connector is paused.
-    Paused: "paused", Page, Some("polling-behind");
+    Paused: "paused", Page, Some("behind#polling-is-lagging");
     /// SQL Server's capture job has seen no commit for 15 minutes.
-    CaptureStopped: "capture_stopped", Page, Some("change-tables");
+    CaptureStopped: "capture_stopped", Page, Some("behind#change-tables-are-lagging");
     /// Events may have bypassed the stream. Delivery continues.
     GapOpen: "gap_open", Page, Some("gap");
     /// The connector has waited ten minutes for its first usable outbox. A name may be misspelt.
-    TableMissing: "table_missing", Page, Some("table-unusable");
+    TableMissing: "table_missing", Page, Some("poison-event#a-table-is-unusable");
     /// A table that is neither listed nor ignored receives inserts, and inherits from an outbox or has
     /// nearly a listed name. Delivery continues.
-    TableUnlisted: "table_unlisted", Page, Some("table-unusable");
+    TableUnlisted: "table_unlisted", Page, Some("poison-event#a-table-is-unusable");
     /// The slot was created after the position of a holding slot or a recovery slot, which may
     /// have the only copy of some events. Delivery continues.
     HoldingSlotLeft: "holding_slot_left", Page, None;
@@ -159,7 +159,7 @@ causes! {
     StateExpired: "state_expired", Page, None;
     /// The server receives no more events: it has stopped replicating, or its address leads to a new
     /// primary that lacks the connector's position.
-    PrimaryMoved: "primary_moved", Page, Some("failover");
+    PrimaryMoved: "primary_moved", Page, Some("database-unavailable#failover");
     /// For ten minutes, a standby would have sent other events than the active instance, or sent them
     /// elsewhere.
     ReplicasConflict: "replicas_conflict", Page, Some("two-relays");
@@ -167,38 +167,38 @@ causes! {
     /// million transactions.
     LogRetention: "log_retention", Page, Some("disk-filling");
     /// Undelivered changes are older than a day, or than half of their retention period.
-    ChangesExpiring: "changes_expiring", Page, Some("change-tables");
+    ChangesExpiring: "changes_expiring", Page, Some("behind#change-tables-are-lagging");
     /// The unread part of MySQL's binlog is older than a day, or than half of its retention period.
-    BinlogExpiring: "binlog_expiring", Page, Some("binlog-expiring");
+    BinlogExpiring: "binlog_expiring", Page, Some("behind#the-binlog-is-about-to-expire");
     /// A token expires within two minutes, and its renewal is overdue.
     TokenExpiring: "token_expiring", Page, Some("credentials");
     /// An event in a log has been pending for a minute since its commit.
     EventsLate: "events_late", Page, Some("behind");
     /// A polled row has been pending for a minute.
-    RowsLate: "rows_late", Page, Some("polling-behind");
+    RowsLate: "rows_late", Page, Some("behind#polling-is-lagging");
     /// The slot retains more WAL than `max_wal_size`, and the server has no limit.
     LogGrowing: "log_growing", Warn, Some("disk-filling");
     /// Polled rows were rejected too often, and are no longer retried.
-    RowsDead: "rows_dead", Warn, Some("dead-rows");
+    RowsDead: "rows_dead", Warn, Some("poison-event#dead-rows");
     /// Polled rows were rejected, and are being retried.
-    RowsRejected: "rows_rejected", Warn, Some("dead-rows");
+    RowsRejected: "rows_rejected", Warn, Some("poison-event#dead-rows");
     /// Polled rows are neither pending, delivered nor dead.
-    RowsStranded: "rows_stranded", Warn, Some("dead-rows");
+    RowsStranded: "rows_stranded", Warn, Some("poison-event#dead-rows");
     /// A new row of a polled table may look delivered, so no marked row is deleted.
-    DefaultMark: "default_mark", Warn, Some("polling-behind");
+    DefaultMark: "default_mark", Warn, Some("behind#polling-is-lagging");
     /// One of several outbox tables is unusable. Delivery continues until the stream contains a row
     /// of it. Or, without the event router, the publication omits wanted updates or deletes.
-    TableAtRisk: "table_at_risk", Warn, Some("table-unusable");
+    TableAtRisk: "table_at_risk", Warn, Some("poison-event#a-table-is-unusable");
     /// A table that is neither listed nor ignored has older rows, and inherits from an outbox or has
     /// nearly its name.
-    RowsUnlisted: "rows_unlisted", Warn, Some("table-unusable");
+    RowsUnlisted: "rows_unlisted", Warn, Some("poison-event#a-table-is-unusable");
     /// The connector has no usable outbox yet, and waits for the application to create one.
-    TableAwaited: "table_awaited", Warn, Some("table-unusable");
+    TableAwaited: "table_awaited", Warn, Some("poison-event#a-table-is-unusable");
     /// The active instance sends other events than this standby would, or sends them elsewhere, as
     /// during a rollout.
     ReplicasDiffer: "replicas_differ", Warn, Some("two-relays");
     /// The server is read-only and does not replicate, so it receives no events.
-    ServerReadOnly: "server_read_only", Warn, Some("failover");
+    ServerReadOnly: "server_read_only", Warn, Some("database-unavailable#failover");
     /// A replication slot that the connector may have used under another `slot.name` retains WAL.
     SlotAbandoned: "slot_abandoned", Warn, Some("decommission");
     /// The connector's store refuses its position record and its gaps, or its name beside its position.

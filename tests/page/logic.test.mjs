@@ -77,7 +77,7 @@ test("commands and SQL are code, and quoted data is not", () => {
   const marks = { text: ["", ""], code: ["<", ">"], command: ["[", "]"] };
   const markUp = (message) => messageParts(message).map(([kind, text]) => marks[kind].join(text)).join("");
   for (const [message, expected] of [
-    ["it's `run` (see `outboxd runbook lag`)", "it's <run> (see [outboxd runbook lag])"],
+    ["it's `run` (see `outboxd runbook behind`)", "it's <run> (see [outboxd runbook behind])"],
     ["event a`b: `outboxd skip --id 'a`b'`.", "event a`b: [outboxd skip --id 'a`b']."],
     ["Run outboxd check /etc/a.json --set 'b=c d' for more.", "Run [outboxd check /etc/a.json --set 'b=c d'] for more."],
     ["run outboxd audit /a.json --gap 1f --send. Then", "run [outboxd audit /a.json --gap 1f --send]. Then"],

@@ -120,7 +120,6 @@ fn readme_links_to_the_index_and_the_index_to_every_page() {
     assert!(list_linked_files("README.md").contains(&index));
     let listed = list_linked_files(INDEX);
     let mut pages = list_pages("docs");
-    // A page of one line only forwards the released name of a runbook.
-    pages.retain(|page| *page != index && !listed.contains(page) && read(page).lines().count() > 1);
+    pages.retain(|page| *page != index && !listed.contains(page));
     assert!(pages.is_empty(), "{INDEX} does not list {pages:#?}");
 }

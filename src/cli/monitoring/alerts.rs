@@ -97,7 +97,9 @@ const LIMITS: [Limit; 16] = [
 const DEFAULT_RUNBOOKS_URL: &str = "docs/runbooks";
 /// A Prometheus template for the runbook of the connector's most urgent cause, up to its default. A
 /// label would restart an alert's `for` period whenever the cause changed.
-const RUNBOOK_OF_CAUSE: &str = r#"{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" }}{{ else }}"#;
+const RUNBOOK_OF_CAUSE: &str = r#"{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | <<to-link>> }}{{ else }}"#;
+/// A Prometheus template function that turns a runbook's name, `PAGE` or `PAGE#SECTION`, into its link.
+const NAME_TO_LINK: &str = r#"reReplaceAll "^[A-Za-z-]+" "$0.md""#;
 
 /// A Prometheus template for a sentence about the trend of the connector's backlog, if that is known.
 const BACKLOG_TREND: &str = r#"{{ range printf "outboxd_backlog_trend{instance=%q,connector=%q} >= -1" $labels.instance $labels.connector | query }} The backlog is {{ if lt .Value 0.0 }}shrinking{{ else if gt .Value 0.0 }}growing{{ else }}unchanged{{ end }}.{{ end }}"#;
@@ -180,6 +182,7 @@ impl AlertsArgs {
             .replace("<<job>>", &self.job)
             .replace("<<runbooks>>", self.runbooks.trim_end_matches('/'))
             .replace("<<cause-or>>", RUNBOOK_OF_CAUSE)
+            .replace("<<to-link>>", NAME_TO_LINK)
             .replace("<<trend>>", BACKLOG_TREND)
             .replace("<<labels>>", &labels)
             .replace("<<restarts>>", MAX_RESTARTS);

@@ -150,7 +150,7 @@ groups:
         expr: outboxd_problem{cause=~"holding_slot_left|primary_moved|replicas_conflict|state_expired|table_missing|table_unlisted"} > 0
         labels: {severity: page<<labels>>}
         annotations:
-          runbook_url: <<runbooks>>/{{ $labels.runbook }}.md
+          runbook_url: <<runbooks>>/{{ $labels.runbook | <<to-link>> }}
           summary: Connector {{ $labels.connector }} reports {{ $labels.cause }}.
           meaning: >-
             With table_missing, the connector has had no outbox for ten minutes, perhaps because a
@@ -169,7 +169,7 @@ groups:
         for: 10m
         labels: {severity: warn<<labels>>}
         annotations:
-          runbook_url: <<runbooks>>/{{ $labels.runbook }}.md
+          runbook_url: <<runbooks>>/{{ $labels.runbook | <<to-link>> }}
           summary: Connector {{ $labels.connector }} reports {{ $labels.cause }}.
           meaning: >-
             Delivery continues, but something can later stop it, cause duplicates or fill the disk.
@@ -216,7 +216,7 @@ groups:
           outboxd_problem{cause=~"event_rejected|schema_rejected"} > 0
         labels: {severity: page<<labels>>}
         annotations:
-          runbook_url: <<runbooks>>/<<cause-or>>poison-event{{ end }}.md
+          runbook_url: <<runbooks>>/<<cause-or>>poison-event.md{{ end }}
           summary: Connector {{ $labels.connector }} encountered an event that cannot be sent.
           meaning: >-
             Delivery stopped at the event to preserve ordering; all later events are blocked.
@@ -512,7 +512,7 @@ groups:
         for: 1m
         labels: {severity: page<<labels>>}
         annotations:
-          runbook_url: <<runbooks>>/<<cause-or>>behind{{ end }}.md
+          runbook_url: <<runbooks>>/<<cause-or>>behind.md{{ end }}
           summary: >-
             Events from connector {{ $labels.connector }} are {{ $value | humanizeDuration }} late.<<trend>>
           meaning: >-
@@ -525,7 +525,7 @@ groups:
         for: 1m
         labels: {severity: page<<labels>>}
         annotations:
-          runbook_url: <<runbooks>>/<<cause-or>>polling-behind{{ end }}.md
+          runbook_url: <<runbooks>>/<<cause-or>>behind.md#polling-is-lagging{{ end }}
           summary: >-
             The oldest row in {{ $labels.table }} has been pending for {{ $value | humanizeDuration }}.<<trend>>
           meaning: >-
@@ -545,7 +545,7 @@ groups:
         for: 5m
         labels: {severity: page<<labels>>}
         annotations:
-          runbook_url: <<runbooks>>/<<cause-or>>README{{ end }}.md
+          runbook_url: <<runbooks>>/<<cause-or>>README.md{{ end }}
           summary: Connector {{ $labels.connector }} is not delivering.
           meaning: >-
             The process is running, but it is waiting for the database or the broker, or has hit an
@@ -560,7 +560,7 @@ groups:
         for: 5m
         labels: {severity: page<<labels>>}
         annotations:
-          runbook_url: <<runbooks>>/<<cause-or>>slot-inactive{{ end }}.md
+          runbook_url: <<runbooks>>/<<cause-or>>restart.md#the-slot-is-inactive{{ end }}
           summary: The slot of connector {{ $labels.connector }} is inactive.
           meaning: >-
             The server retains all WAL from the slot's position until its disk is full, or until
@@ -578,7 +578,7 @@ groups:
         for: 5m
         labels: {severity: page<<labels>>}
         annotations:
-          runbook_url: <<runbooks>>/<<cause-or>>behind{{ end }}.md
+          runbook_url: <<runbooks>>/<<cause-or>>behind.md{{ end }}
           summary: Connector {{ $labels.connector }} has a backlog but is not making progress.
           meaning: >-
             There is unread WAL after the slot's position, but no event has been acknowledged and

@@ -73,7 +73,7 @@ fn format_rule(rule: &str) -> [String; 3] {
     let runbook = url.rsplit(['/', '>']).next().unwrap();
     let summary = field("summary").replace("<<trend>>", "");
     [
-        link_to_runbook(name, Some(runbook).filter(|page| !page.contains("{{"))),
+        link_to_runbook(name, Some(runbook).filter(|page| !page.contains("}}"))),
         read_field(rule, "for").unwrap_or_else(|| "0s".to_owned()),
         replace_values(&summary),
     ]

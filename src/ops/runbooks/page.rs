@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn values_are_escaped_and_links_keep_the_connector() {
-        let runbook = Runbook::find(Some("slot-inactive")).unwrap();
+        let runbook = Runbook::find(Some("restart#the-slot-is-inactive")).unwrap();
         let name = "</code><script>alert(1)</script>\n```\n<b>";
         let variables = RunbookVariables::from([("SLOT", name.to_owned())]);
         let page = render_html(runbook, &variables, Some("a&b"));

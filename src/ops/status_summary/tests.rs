@@ -195,7 +195,10 @@ fn dead_rows_do_not_hide_late_ones() {
         [&overview["headline"], &overview["state_label"]],
         ["late", "delivering"]
     );
-    assert_eq!(overview["runbooks"], json!(["polling-behind", "dead-rows"]));
+    assert_eq!(
+        overview["runbooks"],
+        json!(["behind#polling-is-lagging", "poison-event#dead-rows"])
+    );
     assert!(overview["notes"].to_string().contains("public.outbox"));
 }
 
@@ -238,6 +241,6 @@ fn every_linked_runbook_has_a_title() {
         let table = connector.queue_metrics("public.outbox");
         table.set_backlog(0, 1, 0.0, true);
     });
-    let expected = json!({"broker-away": "The broker is unavailable or refuses events", "dead-rows": "Dead rows"});
+    let expected = json!({"broker-away": "The broker is unavailable or refuses events", "poison-event#dead-rows": "Dead rows"});
     assert_eq!(overview["runbook_titles"], expected);
 }

@@ -116,7 +116,7 @@ impl BacklogReport {
         }
         if self.is_late() {
             let fix = "release any blocker that outboxd status names, and start outboxd if it is not running; \
-                       otherwise see outboxd runbook polling-behind";
+                       otherwise see outboxd runbook behind#polling-is-lagging";
             let late = Finding::warning(format!("Table {name} is late: {backlog}."), advice(fix));
             findings.push(late.with_cause(Cause::RowsLate));
         }

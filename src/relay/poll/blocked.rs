@@ -427,7 +427,7 @@ impl BlockedRows {
             let detail = format!(
                 "too many rows of {table} were rejected to track each one; new rows are delivered, but a row \
                  that commits late or becomes due among them waits for the next round of retries; fix the \
-                 cause in the log, or discard the rows as `outboxd runbook dead-rows` shows"
+                 cause in the log, or discard the rows as `outboxd runbook poison-event#dead-rows` shows"
             );
             Problem::new(Cause::RowsRejected, detail)
         })

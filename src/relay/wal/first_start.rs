@@ -578,6 +578,6 @@ fn log_slot_created(
     tracing::warn!(
         slot = %slot,
         lsn = %lsn,
-        "Created replication slot {slot}. {unsent_rows}; see `outboxd runbook publish-again`."
+        "Created replication slot {slot}. {unsent_rows}; see `outboxd runbook gap#republish-events`."
     );
 }

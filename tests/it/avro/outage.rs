@@ -75,7 +75,11 @@ async fn outage_under_load_loses_nothing_and_keeps_order() {
     })
     .await;
     assert!(!database.is_confirmed(&commit).await);
-    assert!(outboxd.log().contains("outboxd runbook schema-registry"));
+    assert!(
+        outboxd
+            .log()
+            .contains("outboxd runbook broker-away#the-schema-registry-fails")
+    );
     let backlog = workload.committed_events() - written;
 
     proxy.set_fault(Fault::None);

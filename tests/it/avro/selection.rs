@@ -32,10 +32,15 @@ async fn incompatible_schema_follows_the_poison_policy_and_its_runbook() {
     outboxd
         .wait_for_problem("schema_rejected", "rejected the value's schema")
         .await;
-    assert!(outboxd.log().contains("outboxd runbook schema-registry"));
+    assert!(
+        outboxd
+            .log()
+            .contains("outboxd runbook broker-away#the-schema-registry-fails")
+    );
     assert_eq!(claim_records(&database).len(), 1);
 
-    let mut runbook = RunbookRunner::open("schema-registry", &database, &setup);
+    let mut runbook =
+        RunbookRunner::open("broker-away#the-schema-registry-fails", &database, &setup);
     let address = outboxd.wait_for_http_address().await;
     runbook.set_variable("OUTBOXD", &format!("http://{address}"));
     runbook.set_variable("REGISTRY", &registry.confluent_url());

@@ -98,7 +98,10 @@ async fn each_missing_permission_is_reported_and_the_printed_grants_suffice() {
         select(&mut setup, "open", topic);
         let check = wait_for_finding(&setup, finding).await;
         check.assert_exit(3, &[NOT_PROVIDED, &format!("--topic {topic}")]);
-        assert_refuses(&setup, &[reason, "runbook exactly-once"]);
+        assert_refuses(
+            &setup,
+            &[reason, "runbook broker-away#exactly-once-delivery-fails"],
+        );
     }
     assert_eq!(topic::count(outbox.kafka(), "no-write"), 0);
 
@@ -257,7 +260,11 @@ async fn check_neither_fences_a_running_instance_nor_stores_anything() {
         let positions = exactly_once::position_topic(&outbox.database);
         let count = || topic::isolation::read_committed(outbox.kafka(), &positions).len();
         let before = count();
-        let mut runbook = RunbookRunner::open("exactly-once", &outbox.database, &setup);
+        let mut runbook = RunbookRunner::open(
+            "broker-away#exactly-once-delivery-fails",
+            &outbox.database,
+            &setup,
+        );
         runbook.set_instance(&outboxd).await;
         let check = runbook.run_next("outboxd check");
         assert!(

@@ -422,7 +422,11 @@ async fn throttled_cosmos_container_fires_alerts() {
         .run_subcommand(&["dead", "discard"], &arguments)
         .assert_exit(0, &[]);
     let database = TestDatabase::empty(Services::shared()).await;
-    let mut runbook = RunbookRunner::open("request-units", &database, &setup);
+    let mut runbook = RunbookRunner::open(
+        "database-unavailable#cosmos-db-is-throttling",
+        &database,
+        &setup,
+    );
     runbook.set_instance(&outboxd).await;
     runbook.run_next_until("throttled", &["throttled_requests_total", "shop.orders"]);
     cosmos.clear_faults().await;

@@ -150,7 +150,7 @@ async fn locked_or_paused_polled_table_is_not_ready() {
     polled.database.execute("BEGIN; LOCK outbox").await;
     let body = outboxd.wait_for_ready_status(503).await;
     assert!(
-        body.contains("locked") && body.contains("polling-behind"),
+        body.contains("locked") && body.contains("behind#polling-is-lagging"),
         "{body}"
     );
     polled.database.execute("COMMIT").await;
@@ -158,7 +158,7 @@ async fn locked_or_paused_polled_table_is_not_ready() {
     outboxd.send_control("pause").await;
     eventually("the instance is paused", async || {
         let (_, body) = outboxd.get("/health/ready").await;
-        body.contains("polling-behind").then_some(())
+        body.contains("behind#polling-is-lagging").then_some(())
     })
     .await;
     let lag = outboxd

@@ -54,7 +54,7 @@ async fn triage_and_restart_runbooks_succeed() {
     let address = outboxd.wait_for_http_address().await;
     let restart_url = format!("http://{address}/connectors/test/restart");
     assert!(code == 200 && page.contains(&restart_url), "{page}");
-    let (code, page) = outboxd.get("/runbooks/polling-lag.md").await;
+    let (code, page) = outboxd.get("/runbooks/behind%23polling-is-lagging").await;
     assert!(code == 200 && page.contains("Polling is lagging"), "{page}");
     runbook.run_next("kill -TERM");
     assert_eq!(outboxd.wait_for_exit().await, 0);
@@ -141,7 +141,7 @@ async fn publish_again_runbook_resends_events() {
     wait_for_delivery(&outboxd, &database).await;
     // A session reports its inserts when it ends, and `replay` needs their count for a new table.
     database.reconnect().await;
-    let mut runbook = RunbookRunner::open("publish-again", &database, &setup);
+    let mut runbook = RunbookRunner::open("gap#republish-events", &database, &setup);
     runbook.set_variable("SINCE", "yesterday");
     runbook.set_variable("AGGREGATE", "CLM-2");
     runbook.set_variable("ID", &ids[2]);

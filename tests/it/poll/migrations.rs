@@ -55,7 +55,7 @@ async fn tenants_come_and_go_without_interrupting_the_others() {
     table.database.execute(create).await;
     let reason = outboxd.wait_for_ready_status(503).await;
     assert!(reason.contains("t1"), "{reason}");
-    let verdict = r#""runbook":"table-unusable","cause":"table_unusable""#;
+    let verdict = r#""runbook":"poison-event#a-table-is-unusable","cause":"table_unusable""#;
     assert!(reason.contains(verdict), "{reason}");
     table.insert("a1").await;
     table.wait_until("a1", "status = 'SENT'").await;

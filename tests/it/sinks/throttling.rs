@@ -56,7 +56,7 @@ async fn wait_for_throttling_report(outboxd: &mut Outboxd) {
         let (status, body) = outboxd.get("/health/ready").await;
         let is_named = status == 503
             && body.contains("is throttling this client")
-            && body.contains(r#""runbook":"throttling""#);
+            && body.contains(r#""runbook":"broker-away#the-broker-is-throttling""#);
         (is_named && throttle_seconds(outboxd).await > 0.0).then_some(())
     })
     .await;
@@ -145,7 +145,10 @@ async fn measure_backlog_under_quota(count: usize, rate: u32) {
     let log = outboxd.log();
     println!("{log}\nthe gauge was positive in {throttled_samples} of {samples} samples");
     assert_delivered_once(&database, count);
-    assert!(log.contains("`outboxd runbook throttling`") && !log.contains("broker-away"));
+    assert!(
+        log.contains("`outboxd runbook broker-away#the-broker-is-throttling`")
+            && !log.contains("`outboxd runbook broker-away`")
+    );
 }
 
 async fn setup_behind(gateway: &Gateway) -> (TestDatabase, Setup) {
@@ -215,7 +218,9 @@ async fn policy_violations_resume_after_the_acknowledged_events() {
     database.wait_until_confirmed().await;
     assert_delivered_once(&database, 170);
     assert!(outboxd.metric(REWINDS).await >= Some(3.0));
-    outboxd.wait_for_log("`outboxd runbook throttling`").await;
+    outboxd
+        .wait_for_log("`outboxd runbook broker-away#the-broker-is-throttling`")
+        .await;
 
     let polled = PolledOutbox::with_outbox(database.services.clone()).await;
     topic::create(&gateway.kafka.address(), &topic_name(&polled.database), 1).await;

@@ -39,7 +39,7 @@ async fn replace_frozen_instance(instances: &str) {
     })
     .await;
     let body = second.wait_for_ready_status(503).await;
-    let verdict = r#""runbook":"instance-frozen","cause":"instance_frozen""#;
+    let verdict = r#""runbook":"two-relays#an-instance-is-frozen","cause":"instance_frozen""#;
     assert!(body.contains(verdict), "{body}");
     let status = setups[1].run_command("status", &[]);
     assert!(status.stdout.contains(&kill), "{status}");

@@ -67,7 +67,11 @@ async fn missing_topic_runbook_restores_delivery() {
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let setup = setup(&database);
     let outboxd = setup.start().await;
-    let mut runbook = RunbookRunner::open("topic-missing", &database, &setup);
+    let mut runbook = RunbookRunner::open(
+        "broker-away#a-topic-is-missing-or-not-writable",
+        &database,
+        &setup,
+    );
     runbook.set_instance(&outboxd).await;
     runbook.set_variable("KAFKA_USER", "*");
     database.insert_event("CLM-1", "{}").await;
@@ -107,7 +111,8 @@ async fn throttling_and_broker_outage_runbooks_restore_delivery() {
     let all_clients = ["--entity-type", "clients", "--entity-default"];
     kafka.run_tool("configs", &[quota.as_slice(), &all_clients].concat());
     let outboxd = setup.start().await;
-    let mut runbook = RunbookRunner::open("throttling", &database, &setup);
+    let mut runbook =
+        RunbookRunner::open("broker-away#the-broker-is-throttling", &database, &setup);
     runbook.set_instance(&outboxd).await;
     let is_throttling = async || {
         let (_, metrics) = outboxd.get("/metrics").await;

@@ -17,7 +17,7 @@ async fn inactive_slot_runbook_restores_delivery() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let setup = setup(&database);
     let outboxd = setup.start().await;
-    let mut runbook = RunbookRunner::open("slot-inactive", &database, &setup);
+    let mut runbook = RunbookRunner::open("restart#the-slot-is-inactive", &database, &setup);
     runbook.set_instance(&outboxd).await;
     outboxd.send_control("pause").await;
     eventually("the slot is inactive", async || {
@@ -170,7 +170,7 @@ async fn failover_runbook_verifies_delivery_after_promotion() {
         assert!(dropped.contains("(0 rows)"), "on a primary: {dropped}");
         outboxd = setup.start().await;
     }
-    let mut runbook = RunbookRunner::open("failover", &database, &setup);
+    let mut runbook = RunbookRunner::open("database-unavailable#failover", &database, &setup);
     runbook.set_instance(&outboxd).await;
     database.insert_event("CLM-1", "{}").await;
     wait_for_delivery(&outboxd, &database).await;

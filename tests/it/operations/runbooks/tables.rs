@@ -30,7 +30,7 @@ async fn polling_runbooks_handle_pending_and_dead_rows() {
     };
     wait_for_rows("attempts = 1", 2).await;
 
-    let mut dead = RunbookRunner::open("dead-rows", database, &setup);
+    let mut dead = RunbookRunner::open("poison-event#dead-rows", database, &setup);
     dead.set_instance(&outboxd).await;
     dead.set_variable("ID", &discarded);
     dead.run_next_until("dead list", &[&fixed, &discarded]);
@@ -44,13 +44,17 @@ async fn polling_runbooks_handle_pending_and_dead_rows() {
     dead.run_next("outboxd status");
     dead.assert_finished();
 
-    let mut behind = RunbookRunner::open("polling-behind", database, &setup);
+    let mut behind = RunbookRunner::open("behind#polling-is-lagging", database, &setup);
     behind.set_instance(&outboxd).await;
     behind.run_next_until("outboxd status", &["errors: 0", "outboxd_table_read"]);
     behind.run_next("outboxd health");
     behind.assert_finished();
 
-    let mut cleanup = RunbookRunner::open("no-cleanup", database, &setup);
+    let mut cleanup = RunbookRunner::open(
+        "disk-filling#delivered-rows-are-not-deleted",
+        database,
+        &setup,
+    );
     cleanup.run_next_until("outboxd check", &["errors: 0"]);
     cleanup.run_next("count(*)");
     cleanup.assert_finished();
@@ -92,7 +96,7 @@ async fn change_tables_runbook_shows_pending_changes() {
     let outboxd = setup.spawn();
     outboxd.wait_for_ready_status(200).await;
     let database = TestDatabase::empty(Services::shared()).await;
-    let mut runbook = RunbookRunner::open("change-tables", &database, &setup);
+    let mut runbook = RunbookRunner::open("behind#change-tables-are-lagging", &database, &setup);
     runbook.set_instance(&outboxd).await;
     let expected = [
         "pending         ",
