@@ -379,23 +379,14 @@ pub(super) fn tables_within(
     const INCLUDE: &str = "table.include.list";
     const EXCLUDE: &str = "table.exclude.list";
     const IGNORED: &str = "outboxd.tables.ignored";
-    const IGNORED_ALIAS: &str = "outboxd.tables.passed.over";
-    let ignored_key = match (reader.text(IGNORED), reader.text(IGNORED_ALIAS)) {
-        (Some(_), Some(_)) => {
-            let problem = format!("this option is an alias of {IGNORED}, which is also set");
-            reader.problem(IGNORED_ALIAS, problem, format!("keep only {IGNORED}"));
-            IGNORED
-        }
-        (None, Some(_)) => IGNORED_ALIAS,
-        (_, None) => IGNORED,
-    };
+
     let (include, exclude) = (reader.text(INCLUDE), reader.text(EXCLUDE));
     let schemas = name_filter(reader, schema_keys);
-    let ignored_tables = match PatternList::new(reader.text(ignored_key).unwrap_or_default()) {
+    let ignored_tables = match PatternList::new(reader.text(IGNORED).unwrap_or_default()) {
         Ok(list) => Some(list),
         Err(error) => {
             reader.report_invalid(
-                ignored_key,
+                IGNORED,
                 &error,
                 "expected a comma-separated list of Java regular expressions",
             );

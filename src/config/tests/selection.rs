@@ -185,12 +185,11 @@ fn explicitly_skipped_tables_are_ignored() {
 }
 
 #[test]
-fn old_name_for_ignored_tables_is_accepted() {
-    let alias = ("outboxd.tables.passed.over", "public.or.*");
-    let config = ConfigFixture::minimal(&[("table.include.list", "public.*"), alias]).config();
-    let expected_kind = TableKind::PassedOver(IgnoreReason::AsSaid);
-    assert_eq!(table_kind(&config, "orders"), expected_kind);
-    let problems =
-        ConfigFixture::minimal(&[alias, ("outboxd.tables.ignored", "public.a")]).problems();
-    assert!(problems[0].contains("keep only"), "{problems:?}");
+fn old_name_for_ignored_tables_is_refused_with_the_new_one() {
+    let old_name = ("outboxd.tables.passed.over", "public.or.*");
+    let problems = ConfigFixture::minimal(&[old_name]).problems();
+    assert!(
+        problems[0].contains("rename it to outboxd.tables.ignored"),
+        "{problems:?}"
+    );
 }
