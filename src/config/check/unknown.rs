@@ -113,21 +113,14 @@ impl SuspectKey<'_> {
             || is_selecting && self.raw.get(intended.key).is_none()
     }
 
-    /// Returns whether a connector may be running correctly with this key, in Kafka Connect or in an
-    /// earlier release. It must not stop when this one takes over.
+    /// Returns whether a connector may be running correctly with this key in Kafka Connect. It must
+    /// not stop when outboxd takes over.
     fn must_start_with(&self, intended: &OptionRow) -> bool {
-        const RELEASED_SPELLINGS: [&str; 5] = [
-            "slot.names",
-            "publication.names",
-            "tables.include.list",
-            "tables.exclude.list",
-            "database.ssl_mode",
-        ];
         let is_default_snapshot = intended.key == SNAPSHOT_MODE
             && self.key.starts_with("snapshot.")
             && intended.is_default(self.entry.text());
 
-        self.entry.is_submitted || is_default_snapshot || RELEASED_SPELLINGS.contains(&self.key)
+        self.entry.is_submitted || is_default_snapshot
     }
 }
 

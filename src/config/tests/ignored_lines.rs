@@ -68,6 +68,7 @@ fn misspelt_option_that_selects_events_is_refused_unless_it_is_set_too() {
         ("slot.name'", "slot.name", "a"),
         ("debezium.source.slot.name", "slot.name", "a"),
         ("publication_name", "publication.name", "a"),
+        ("publication.names", "publication.name", "a"),
         ("snapshot_mode", "snapshot.mode", "no_data"),
         ("snapshot.mdoe", "snapshot.mode", "no_data"),
         ("tabel.include.list", "table.include.list", "a.b"),
@@ -113,15 +114,9 @@ fn misspelling_is_shown_beside_the_required_option_that_it_leaves_out() {
 }
 
 #[test]
-fn misspelling_that_earlier_releases_accept_still_starts() {
-    for (key, value, intended) in [
-        ("snapshot.mdoe", "initial", "snapshot.mode"),
-        ("publication.names", "claims", "publication.name"),
-        ("database.ssl_mode", "disable", "database.sslmode"),
-    ] {
-        let fixture = ConfigFixture::minimal(&[(key, value)]);
-        assert_warning(&fixture, &format!("did you mean {intended}?"));
-    }
+fn misspelt_snapshot_mode_with_the_default_value_is_a_warning() {
+    let fixture = ConfigFixture::minimal(&[("snapshot.mdoe", "initial")]);
+    assert_warning(&fixture, "did you mean snapshot.mode?");
 }
 
 #[test]
