@@ -59,12 +59,7 @@ pub(super) struct InitArgs {
     /// amqps://; the file takes the password from RABBITMQ_PASSWORD. For Azure Service Bus, use
     /// sb://NAMESPACE.servicebus.windows.net with an Azure identity, or a connection string, which
     /// the file then takes from SERVICEBUS_CONNECTION. The file is also written if no broker answers.
-    #[arg(
-        long,
-        value_name = "HOST:PORT",
-        alias = "kafka",
-        default_value = "localhost:9092"
-    )]
+    #[arg(long, value_name = "HOST:PORT", default_value = "localhost:9092")]
     brokers: String,
     /// Topic, Service Bus queue or RabbitMQ exchange to send to. In its name, {COLUMN} stands for a
     /// column's value. Defaults to what the existing topics show; otherwise init asks on a terminal, or guesses.
