@@ -9,8 +9,6 @@ pub(crate) enum UnsentReason {
     KafkaPosition,
     /// It precedes Debezium's offset.
     DebeziumOffset,
-    /// Only releases up to 0.1.5 skip for this reason. Its series remains for existing queries.
-    CommonTimeline,
     /// The position in Kafka lists the polled row.
     RowDigest,
     /// Its table is published, but is not one of the connector's.
@@ -42,11 +40,10 @@ pub(crate) enum UnsentReason {
 
 impl UnsentReason {
     /// Each reason with its label.
-    pub(crate) const LABELS: [(Self, &str); 17] = [
+    pub(crate) const LABELS: [(Self, &str); 16] = [
         (Self::AlreadySent, "already_sent"),
         (Self::KafkaPosition, "kafka_position"),
         (Self::DebeziumOffset, "debezium_offset"),
-        (Self::CommonTimeline, "common_timeline"),
         (Self::RowDigest, "row_digest"),
         (Self::OtherTable, "other_table"),
         (Self::IgnoredTable, "ignored_table"),

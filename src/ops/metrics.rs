@@ -250,7 +250,7 @@ slot: SlotMetrics::register(name),
             counter.increment(events);
         }
         match reason {
-            AlreadySent | KafkaPosition | DebeziumOffset | CommonTimeline | RowDigest => {
+            AlreadySent | KafkaPosition | DebeziumOffset | RowDigest => {
                 self.handles.skipped_duplicates.increment(events);
             }
             DeadLetter => self.handles.dead_letters.increment(events),
