@@ -65,12 +65,7 @@ fn to_found_events(LocatedEvent { event, state }: &LocatedEvent) -> Vec<FoundEve
     let base = FoundEvent {
         id: event.id.clone(),
         written: written_at,
-        // Two states have other names in the released API.
-        state: match state {
-            EventState::Pending => "waiting",
-            EventState::Unknown(_) => "not known",
-            state => state.name(),
-        },
+        state: state.name(),
         topic: None,
         partition: None,
         offset: None,

@@ -27,7 +27,7 @@ pub struct FoundEvent {
     pub id: String,
     /// The row's creation time, as stored in the table.
     pub written: Option<String>,
-    /// `delivered`, `dead-letter`, `waiting`, `scheduled`, `dead`, `discarded`, `not known` or `missing`.
+    /// `delivered`, `dead-letter`, `pending`, `scheduled`, `dead`, `discarded`, `unknown` or `missing`.
     pub state: &'static str,
     pub topic: Option<String>,
     pub partition: Option<i32>,

@@ -29,8 +29,7 @@ const requests = new Map();
 
 /** @type {(event: FoundEvent, name: string) => string} */
 const stateLabel = ({ id, state }, name) => {
-  if (state === "not known") return "unknown";
-  if (state !== "waiting") return state;
+  if (state !== "pending") return state;
   const blockers = connectors.find((c) => c.connector === name)?.blockers;
   return blockers?.some((blocker) => blocker.id === id) ? "blocking" : "pending";
 };

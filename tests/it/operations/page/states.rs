@@ -41,7 +41,7 @@ async fn events(Path(name): Path<String>) -> (StatusCode, String) {
         let failure = json!({"message": "<i>down"});
         return (StatusCode::INTERNAL_SERVER_ERROR, failure.to_string());
     }
-    let events = json!([{"id": POISON_ID, "state": "waiting"}, {"id": "7", "state": "not known"}]);
+    let events = json!([{"id": POISON_ID, "state": "pending"}, {"id": "7", "state": "unknown"}]);
     (StatusCode::OK, json!({"events": events}).to_string())
 }
 
