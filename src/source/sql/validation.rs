@@ -22,9 +22,6 @@ const STATUS_SAMPLE_ROWS: usize = 1000;
 /// Each returns the reason if the server refuses the configured SQL, and fails only if it cannot
 /// tell. None may change a row, because `check` runs them on the application's table (rule R15).
 pub(in crate::source) trait Validator<D: SqlDatabase> {
-    /// The severity of a value that its column cannot hold. Its transition may never be needed.
-    const UNFIT_VALUE: Severity;
-
     async fn check_condition(
         &self,
         database: &D,
@@ -114,7 +111,6 @@ pub(in crate::source) async fn validate<D: SqlDatabase, V: Validator<D>>(
             let reason = validator.check_values(transition);
             let finding = invalid(reason.or_else(|| check_nulls(table, transition))?);
             Some(Finding {
-                severity: V::UNFIT_VALUE,
                 is_hazard: true,
                 ..finding
             })

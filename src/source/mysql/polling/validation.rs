@@ -1,6 +1,6 @@
 //! Has the server check the SQL in a mapping.
 
-use crate::model::finding::{Finding, Severity};
+use crate::model::finding::Finding;
 use crate::model::{Column, ValueKind};
 use crate::source::mysql::catalog::{ColumnDefinition, DataType};
 use crate::source::mysql::connection::{literal, quote_table};
@@ -43,8 +43,6 @@ fn is_unfit(column: &ColumnDefinition, value: &str) -> Option<String> {
 }
 
 impl Validator<Database> for TableValidator<'_> {
-    const UNFIT_VALUE: Severity = Severity::Error;
-
     async fn check_condition(
         &self,
         database: &Database,

@@ -2,7 +2,7 @@
 
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
-use crate::model::finding::{Finding, Severity};
+use crate::model::finding::Finding;
 use crate::model::{Assignment, Column, TypeOid, ValueKind};
 use crate::source::poll::{TableMapping, Transition};
 use crate::source::postgres::{Database, SourceError};
@@ -20,9 +20,6 @@ impl TableMapping {
 struct TableValidator(String);
 
 impl Validator<Database> for TableValidator {
-    /// Earlier releases start with such a mapping.
-    const UNFIT_VALUE: Severity = Severity::Warning;
-
     async fn check_condition(
         &self,
         database: &Database,

@@ -4,7 +4,7 @@ use super::Database;
 use super::catalog::{query_catalog, text};
 use super::columns::{CatalogColumn, table_columns};
 use super::dialect::{READ_HINTS, bracketed, quoted};
-use crate::model::finding::{Finding, Severity};
+use crate::model::finding::Finding;
 use crate::model::{Column, ValueKind};
 use crate::source::RowFailure;
 use crate::source::advisory::{Advisory, QueryError};
@@ -65,8 +65,6 @@ impl TableValidator<'_> {
 }
 
 impl Validator<Database> for TableValidator<'_> {
-    const UNFIT_VALUE: Severity = Severity::Error;
-
     async fn check_condition(
         &self,
         database: &Database,

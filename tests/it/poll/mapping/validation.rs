@@ -19,6 +19,11 @@ async fn check_reports_invalid_sql_without_changing_data() {
             "attempts = 'many'",
             "outboxd.poll.on.failure is not valid",
         ),
+        (
+            "on.failure",
+            "attempts = NULL",
+            "column attempts is NOT NULL",
+        ),
         ("on.dead", "last_error = :error", "UPDATE (\"last_error\")"),
         (
             "on.delivered",
