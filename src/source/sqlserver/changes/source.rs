@@ -7,7 +7,7 @@ use async_trait::async_trait;
 
 use super::ChangeTableSession;
 use super::stored_tables::SourceTables;
-use crate::model::finding::{Finding, Severity};
+use crate::model::finding::Finding;
 use crate::model::{ConnectorIdentity, ErrorClass, TableName};
 use crate::source::SourceOrigin;
 use crate::source::changes::{ChangeSession, ChangeSource, EarlierRows, Result, StoredTables};
@@ -77,9 +77,6 @@ impl ChangeSource for ChangeTableSource {
     }
 
     fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Option<Finding> {
-        let mut finding = self.options.diagnose(error, class);
-        // As in earlier releases, `check` exits with 3 even if the failure may pass.
-        finding.severity = Severity::Error;
-        Some(finding)
+        Some(self.options.diagnose(error, class))
     }
 }
