@@ -80,8 +80,7 @@ struct ConnectorOverview {
     connector: String,
     source: String,
     slot_name: String,
-    /// Missing in the response of an earlier release.
-    problems: Option<Vec<ProblemView>>,
+    problems: Vec<ProblemView>,
     #[serde(default)]
     blockers: Vec<BlockerView>,
     #[serde(default)]
@@ -91,7 +90,7 @@ struct ConnectorOverview {
     other_replica: Option<String>,
 }
 
-/// What an instance has measured. An earlier release reports only a part of it.
+/// What an instance has measured.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct InstanceActivity {
@@ -194,9 +193,8 @@ impl CommandVerdict {
         let Some(connector) = connector else {
             return unknown("does not run this connector");
         };
-        let Some(reported) = connector.problems else {
-            return unknown("is an earlier release, whose /health/ready gives its state");
-        };
+
+        let reported = connector.problems;
         let is_standby = reported.iter().any(|it| it.cause == Cause::Standby.name());
 
         let doubt = is_standby.then(|| match &connector.other_replica {

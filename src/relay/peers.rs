@@ -27,12 +27,10 @@ impl Resource<'_> {
         let Some(other) = other else {
             return Some(Finding::warning(
                 format!(
-                    "An earlier release of outboxd ({location}) uses {name}. It is unknown whether that is a \
-                     replica of this connector."
+                    "An unidentified instance of outboxd ({location}) uses {name}. It is unknown whether that \
+                     is a replica of this connector."
                 ),
-                advice(format!(
-                    "this is expected during an upgrade; otherwise, {separation}"
-                )),
+                advice(format!("unless it is a replica, {separation}")),
             ));
         };
         if own.is_replica_of(other) {

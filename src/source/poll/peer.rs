@@ -7,7 +7,7 @@ use crate::model::{ConnectorIdentity, RelationId};
 pub struct Peer {
     /// Where it can be found, such as "server process 4711".
     pub(crate) location: String,
-    /// Its connector, unless it runs an earlier release.
+    /// Its connector, if it shows one.
     pub(crate) connector: Option<ConnectorIdentity>,
     /// The tables that it polls or stands by for.
     pub(crate) tables: Vec<RelationId>,

@@ -80,11 +80,11 @@ async fn stopped_connector_keeps_its_slot_until_it_is_taken_over() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_upgrade_rename_and_change_of_topic_each_complete() {
     let (database, original, mut changed) = set_up().await;
-    let earlier_release = CompetingReader::start_as(&database, "outboxd").await;
-    (original.run_command("check", &[])).assert_exit(0, &["warning: An earlier release"]);
+    let unidentified = CompetingReader::start_as(&database, "outboxd").await;
+    (original.run_command("check", &[])).assert_exit(0, &["warning: An unidentified instance"]);
     let mut active = original.spawn();
     wait_for_probe(&active).await;
-    drop(earlier_release);
+    drop(unidentified);
     active.wait_for_ready_status(200).await;
     let check = original.run_command("check", &[]);
     assert!(

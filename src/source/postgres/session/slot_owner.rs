@@ -17,7 +17,7 @@ use crate::source::postgres::{APPLICATION_NAME, Database, SourceError, SourceOpt
 pub(crate) struct SlotOwner {
     /// The server process that streams the slot to an outboxd instance.
     pub(crate) reader_pid: Option<i32>,
-    /// That instance's connector, unless it runs an earlier release.
+    /// That instance's connector, if it shows one.
     pub(crate) reader: Option<ConnectorIdentity>,
     /// The connector on record, and a description of the place that has the record.
     pub(crate) recorded: Option<(ConnectorIdentity, String)>,
