@@ -78,7 +78,8 @@ pub(crate) struct CommentGaps {
     pub(super) checkpoint: Option<PublicationCheckpoint>,
     #[serde(flatten)]
     pub(crate) ledger: GapLedger,
-    /// Whether a release up to 0.1.6 has delivered the slot's events exactly once. It is only preserved.
+    /// Whether 0.1.6 has delivered the slot's events exactly once. It is only preserved, because it
+    /// keeps such a replica from falling back to at-least-once delivery during a rolling upgrade.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) exactly_once: bool,
     /// Set from the creation of a holding slot until just after the first checkpoint.
@@ -104,16 +105,6 @@ pub(super) struct UnpublishedNote {
     /// The publication's OID. The note says nothing about another one.
     pub(super) publication: u32,
     pub(super) tables: Vec<String>,
-}
-
-/// The position to which 0.1.5 advances a slot that has fallen back. It is kept but never used, because
-/// a restored database has other events before the same position.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ResumePosition {
-    lsn: u64,
-    read_from: u64,
-    timeline: u32,
-    server_start: i64,
 }
 
 /// Two digests of the same destination.
@@ -145,9 +136,6 @@ pub(super) struct PublicationCheckpoint {
     /// A hash of the role that wrote it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) role: Option<u32>,
-    /// Present in a final checkpoint of 0.1.5.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) final_position: Option<ResumePosition>,
     /// Whether the recorded position is that of a recovery slot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_held: bool,

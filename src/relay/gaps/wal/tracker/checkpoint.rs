@@ -120,7 +120,6 @@ impl Tracker {
             tables: self.outboxes.known.clone(),
             timeline: self.timeline,
             role: Some(self.settings.role),
-            final_position: None,
             is_held: self.is_held,
             is_lost: false,
             observed_at: self.observed_at,
