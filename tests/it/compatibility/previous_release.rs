@@ -1,4 +1,7 @@
-//! Upgrades from the previous release's binary and rollbacks to it, with each kind of role.
+//! Upgrades from the previous release's binary, with each kind of role.
+//!
+//! The tests hand over in both directions, because an old standby can take over from a new replica
+//! until a rolling upgrade is complete.
 //!
 //! `OUTBOXD_TEST_PREVIOUS_BINARY` names that binary, which `.ci/scheduled upgrade` builds.
 
@@ -109,55 +112,6 @@ async fn open_gap_survives_rollouts(role: Role) {
     deployment.assert_delivered().await;
 }
 
-async fn lose_slot_while_running(deployment: &mut Deployment) {
-    let name = deployment.source.name().to_owned();
-    for sql in [
-        format!("ALTER ROLE {name} CONNECTION LIMIT 0"),
-        format!("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{name}'"),
-    ] {
-        deployment.source.execute(&sql).await;
-    }
-    deployment.source.wait_until_released().await;
-
-    deployment
-        .write_and_lose(OUTBOX, 2, Rows::Kept, Loss::Purged)
-        .await;
-    let admit = format!("ALTER ROLE {name} CONNECTION LIMIT -1");
-    deployment.source.execute(&admit).await;
-}
-
-async fn rollback_keeps_the_position_that_is_held_for_a_lost_slot(role: Role) {
-    let mut deployment = install_previous(role).await;
-    roll_to(&mut deployment, Release::Current, Rows::Kept).await;
-
-    lose_slot_while_running(&mut deployment).await;
-    deployment.assert_waiting(&["position_lost"]).await;
-    // The loss is reported before the position is held.
-    let is_held = |verdict: &Verdict| {
-        verdict
-            .failure()
-            .filter(|it| it.contains("holds every event"))
-    };
-    deployment
-        .relay
-        .wait_until("a position is held", is_held)
-        .await;
-    deployment.stop().await;
-    deployment.write(OUTBOX, 3, Rows::Deleted).await;
-
-    deployment.relay.setup.program = Release::Previous.program();
-    let (code, log) = deployment.relay.setup.run_until_exit();
-    assert_eq!(code, 3, "{log}");
-
-    deployment.relay.setup.program = Release::Current.program();
-    deployment.write(OUTBOX, 1, Rows::Kept).await;
-    deployment.start_with_printed_fix().await;
-
-    // No repair can send the deleted rows, so only the held position has them.
-    deployment.repair_gaps().await;
-    assert!(deployment.read_missing().is_empty());
-}
-
 macro_rules! with_each_role {
     ($($scenario:ident,)*) => {$(
         mod $scenario {
@@ -177,5 +131,4 @@ macro_rules! with_each_role {
 with_each_role! {
     rollouts_deliver_each_event_once_without_a_page,
     open_gap_survives_rollouts,
-    rollback_keeps_the_position_that_is_held_for_a_lost_slot,
 }

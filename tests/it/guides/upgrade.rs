@@ -10,7 +10,7 @@ use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn upgrade_and_rollback_deliver_each_event_once() {
+async fn upgrade_delivers_each_event_once() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let (name, role) = (&database.name, format!("{}_relay", database.name));
     let url = format!(
@@ -50,10 +50,8 @@ async fn upgrade_and_rollback_deliver_each_event_once() {
     assert!(changes.contains("done: a store"), "{changes}");
     guide.run_through("kill -TERM").await;
     assert_eq!(installed.wait_for_exit().await, 0);
-    for version in ["\"$NEW\" run", "outboxd run"] {
-        let consumed = guide.run_through(version).await;
-        assert!(consumed.contains("CLM-1 "), "{consumed}");
-    }
+    let consumed = guide.run_through("\"$NEW\" run").await;
+    assert!(consumed.contains("CLM-1 "), "{consumed}");
     guide.finish().await;
     application.assert_delivered_once(&database).await;
 

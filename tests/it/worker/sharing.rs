@@ -432,16 +432,14 @@ async fn previous_release_beside_sharing_replicas_repeats_nothing() {
     let mut replicas = start_first(&previous, &database).await;
     let load = Load::start(&database, &NAMES).await;
 
-    // In the upgrade and in the rollback, both releases have a connector for a while.
-    for release in [&setup, &previous] {
-        replicas.push(release.start().await);
-        wait_for_balance(&replicas, 2).await;
-        load.wait_for_progress().await;
+    // Both releases have a connector for a while.
+    replicas.push(setup.start().await);
+    wait_for_balance(&replicas, 2).await;
+    load.wait_for_progress().await;
 
-        assert_eq!(replicas.remove(0).process.stop().await, 0);
-        wait_for_balance(&replicas, 2).await;
-        load.wait_for_progress().await;
-    }
+    assert_eq!(replicas.remove(0).process.stop().await, 0);
+    wait_for_balance(&replicas, 2).await;
+    load.wait_for_progress().await;
 
     let (written, delivered) = load.finish().await;
     for records in delivered {

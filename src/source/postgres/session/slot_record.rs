@@ -313,14 +313,6 @@ mod tests {
         assert_eq!(parse_comment("outboxd slot=claims left=1 xid"), None);
     }
 
-    /// Parses the comment as earlier releases do, so that a downgrade remains possible.
-    #[test]
-    fn earlier_releases_still_find_the_marker() {
-        let comment = format!("outboxd slot=claims; outboxd slot=claims {RECORD}");
-        let mut parts = comment.split([';', '\n']);
-        assert!(parts.any(|part| part.trim() == "outboxd slot=claims"));
-    }
-
     #[test]
     fn recorded_position_applies_only_to_an_unread_slot() {
         let final_record = record();

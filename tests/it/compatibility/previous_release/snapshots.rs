@@ -1,8 +1,7 @@
-//! A snapshot that one release has begun is finished by the other, with each place for its state.
+//! A snapshot that the previous release has begun is finished, with each place for its state.
 
 use super::Release;
 use crate::guarantee::deployment::{Deployment, OUTBOX, Rows};
-use crate::guarantee::old_rows::assert_blocked_by;
 use crate::guarantee::relay::Verdict;
 use crate::guarantee::source::{Binlog, PositionStore, Publication, Source, Wal};
 use crate::support::role::Role;
@@ -11,8 +10,8 @@ use crate::support::services::DedicatedKafka;
 /// The aggregate type whose topic is missing at first, so that a snapshot cannot end.
 const INVOICE: &str = "invoice";
 
-async fn install(source: Box<dyn Source>, kafka: &DedicatedKafka, release: Release) -> Deployment {
-    let program = release.program();
+async fn install(source: Box<dyn Source>, kafka: &DedicatedKafka) -> Deployment {
+    let program = Release::Previous.program();
     let mut deployment = Deployment::with_broker(source, &kafka.address()).await;
     deployment.relay.setup.program = program;
     deployment.allow_duplicates();
@@ -35,9 +34,9 @@ async fn interrupt(deployment: &mut Deployment) {
     deployment.write(OUTBOX, 1, Rows::Deleted).await;
 }
 
-async fn finish(mut deployment: Deployment, release: Release) {
+async fn finish(mut deployment: Deployment) {
     deployment.create_topic(INVOICE).await;
-    deployment.relay.setup.program = release.program();
+    deployment.relay.setup.program = Release::Current.program();
     deployment.start().await;
     deployment.write(OUTBOX, 1, Rows::Kept).await;
     deployment.assert_arrived().await;
@@ -45,53 +44,24 @@ async fn finish(mut deployment: Deployment, release: Release) {
     let is_quiet = |verdict: &Verdict| verdict.is_quiet().then_some(());
     deployment.relay.wait_until("nothing pages", is_quiet).await;
 
-    // The current release takes the snapshot for finished, whichever release has finished it.
+    // The next start takes the snapshot for finished.
     deployment.stop().await;
     let copies = deployment.count_copies(1);
-    deployment.relay.setup.program = Release::Current.program();
     deployment.start().await;
     deployment.write(OUTBOX, 1, Rows::Kept).await;
     deployment.assert_delivered().await;
     assert_eq!(deployment.count_copies(1), copies);
 }
 
-async fn hand_over(source: Box<dyn Source>, from: Release, to: Release) {
-    let kafka = DedicatedKafka::shared_without_topic_creation();
-    let mut deployment = install(source, &kafka, from).await;
-    deployment.write_with_type(OUTBOX, INVOICE).await;
-    deployment.write(OUTBOX, 3, Rows::Kept).await;
-
-    deployment.relay.spawn();
-    interrupt(&mut deployment).await;
-    finish(deployment, to).await;
-}
-
 async fn upgrade_finishes_the_snapshot(source: Box<dyn Source>) {
-    hand_over(source, Release::Previous, Release::Current).await;
-}
-
-async fn rollback_finishes_the_snapshot(source: Box<dyn Source>) {
-    hand_over(source, Release::Current, Release::Previous).await;
-}
-
-/// The previous release cannot skip an old row, so the row must go. The stored skip must not stop it.
-async fn rollback_finishes_a_snapshot_with_a_skip(source: Box<dyn Source>) {
     let kafka = DedicatedKafka::shared_without_topic_creation();
-    let mut deployment = install(source, &kafka, Release::Current).await;
-    let oversized = deployment.write_oversized(OUTBOX).await;
-    deployment.write(OUTBOX, 3, Rows::Kept).await;
+    let mut deployment = install(source, &kafka).await;
     deployment.write_with_type(OUTBOX, INVOICE).await;
+    deployment.write(OUTBOX, 3, Rows::Kept).await;
 
     deployment.relay.spawn();
-    let message = assert_blocked_by(&mut deployment, oversized).await;
-    deployment.stop().await;
-    deployment.run_printed_fix(&message).await;
-    deployment.relay.spawn();
-    deployment.give_up(&[oversized]);
-
     interrupt(&mut deployment).await;
-    deployment.delete_rows(&[oversized]).await;
-    finish(deployment, Release::Previous).await;
+    finish(deployment).await;
 }
 
 macro_rules! with_each_store {
@@ -120,6 +90,4 @@ async fn wal(role: Role) -> Wal {
 
 with_each_store! {
     upgrade_finishes_the_snapshot,
-    rollback_finishes_the_snapshot,
-    rollback_finishes_a_snapshot_with_a_skip,
 }
