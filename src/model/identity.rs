@@ -1,7 +1,7 @@
 //! The identity by which an instance tells a replica of its connector from another connector.
 //!
 //! It is published in lock keys, which every role can take and list. `application_name` must stay
-//! `outboxd`, because earlier releases stand by only for that name.
+//! `outboxd`, because replicas recognise each other by that name.
 
 use std::fmt;
 

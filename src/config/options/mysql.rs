@@ -21,7 +21,6 @@ const TIME_ZONE: Status = Overruled(
     "a TIMESTAMP is always sent as the instant that it stores, whereas Debezium's snapshot shifts it if this is not the server's zone",
 );
 
-// Earlier releases accepted these options for any database without a warning.
 const ONE_DATABASE: &[SourceOverride] = &[SourceOverride::status(
     ALL,
     NoEffect("only the database specified by database.dbname is read"),

@@ -312,7 +312,7 @@ fn options_without_their_effect_are_reported() {
             apicurio("apicurio.registry.tls.trust-all=true"),
             "always verified",
         ),
-        // Earlier releases ignored these keys, so they must not become errors.
+        // These keys have no effect, so they must not be errors.
         (
             string("bearer.auth.client.id=x"),
             "is not an Avro converter",

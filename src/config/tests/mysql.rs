@@ -210,7 +210,6 @@ fn ignored_options_that_could_matter_warn() {
 
 #[test]
 fn mysql_option_does_not_stop_another_connector() {
-    // Its misspelling was an unknown option in earlier releases.
     let fixture = connector(PostgresLog, &[("connect.timeuot.ms", "1")]);
     assert_eq!(warned_keys(&fixture), ["connect.timeuot.ms"]);
     let fixture = connector(PostgresLog, &[("database.ssl.mode", "require")]);

@@ -151,7 +151,6 @@ fn custom_authentication_gives_only_the_options_that_strimzi_allows() {
     );
 }
 
-/// Earlier releases did not read the Secrets, and advised such options.
 #[test]
 fn connectors_own_credentials_replace_the_resources_whole() {
     let own = [

@@ -47,7 +47,7 @@ impl SourceTopics {
         name.encode_utf16().map(sanitise).take(MAX_LENGTH).collect()
     }
 
-    /// Returns the name without the database, which earlier releases used, if it differs.
+    /// Returns the name without the database, which predicates may also match, if it differs.
     pub(crate) fn short_topic(&self, prefix: &str, table: &dyn Display) -> Option<String> {
         self.database.is_some().then(|| format!("{prefix}.{table}"))
     }

@@ -80,7 +80,7 @@ impl StateRecord for TopicRecord {
     }
 }
 
-/// Returns a key that neither Kafka Connect nor an earlier release takes for a connector's.
+/// Returns a key that Kafka Connect does not take for a connector's.
 pub(in crate::relay) fn record_key(kind: &str, owner: &str, partition: &Value) -> Value {
     json!([format!("outboxd {kind} of {owner}"), partition])
 }

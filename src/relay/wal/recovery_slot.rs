@@ -1,8 +1,8 @@
 //! Changes the slots as the [plan](super::plan) says, mainly after the configured one was lost.
 //!
 //! Without a slot, an event whose row is deleted is gone, so the loss would grow for as long as it
-//! waits for a person. The recovery slot has a name of its own, because earlier releases would stream
-//! from the configured slot, and would take a holding slot for an unfinished snapshot.
+//! waits for a person. The recovery slot has a name of its own, because a start would stream from the
+//! configured slot, and would take a holding slot for an unfinished snapshot.
 
 use std::time::Duration;
 

@@ -39,7 +39,7 @@ pub(crate) struct Situation {
     pub(crate) is_exactly_once: bool,
 }
 
-/// The lasting slots of a connector. Their names are stored data, which earlier releases interpret.
+/// The lasting slots of a connector. Their names are stored data.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Slots {
     /// `slot.name`. Its existence says that the snapshot is complete, unless the holding slot is ahead.

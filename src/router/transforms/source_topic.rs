@@ -7,9 +7,9 @@ use crate::router::{Outline, ValueKind};
 impl TransformChain {
     /// Returns the topic with which a table's changes enter the chain.
     ///
-    /// This is Debezium's, unless a pattern matches only the name without the database, which earlier
-    /// releases used for SQL Server. If other patterns match only Debezium's name, the short name is
-    /// kept unless it would bypass the router.
+    /// This is Debezium's, unless a pattern matches only a SQL Server table's name without the
+    /// database. If other patterns match only Debezium's name, the short name is kept unless it would
+    /// bypass the router.
     pub(crate) fn source_topic(
         &self,
         topics: &SourceTopics,

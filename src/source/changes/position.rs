@@ -145,7 +145,7 @@ impl fmt::Debug for SourcePosition {
     }
 }
 
-/// A JSON text that is stored beside the position. An earlier release neither reads nor changes it.
+/// A JSON text that is stored beside the position.
 /// Each has one kind of writer, so the last write may simply win.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SideRecord {

@@ -1,7 +1,7 @@
 //! Compares the SQL that each database generates with the files in `tests/sql/snapshots`.
 //!
-//! Existing partial indexes must match the conditions for pending rows, and earlier releases must
-//! contend for the same locks. After a deliberate change, run the tests with
+//! Existing partial indexes must match the conditions for pending rows, and the replicas of a rolling
+//! upgrade must contend for the same locks. After a deliberate change, run the tests with
 //! `OUTBOXD_TEST_UPDATE_SNAPSHOTS=1` and review the difference.
 //!
 //! A session without a server records its statements here. They return no rows, unless the test has

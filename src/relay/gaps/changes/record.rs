@@ -22,7 +22,7 @@ pub(in crate::relay) struct LedgerRecord {
     /// Whether the connector has never had an outbox, and has therefore kept its first position. If a
     /// table's name is misspelt, the log then still has its events when the name is corrected.
     pub(in crate::relay) holds_position: bool,
-    /// The rows of an unfinished snapshot. Releases up to 0.1.6 neither store nor keep this.
+    /// The rows of an unfinished snapshot. Releases up to 0.1.6 store none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::relay) owed_rows: Option<OwedRows>,
 }

@@ -57,7 +57,7 @@ pub(crate) struct KnownTables {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     awaited: Vec<NameHash>,
     /// The names whose tables were last seen in the publication, with all their rows and columns. It
-    /// outlasts the table, unlike its row filter. Releases up to 0.1.5 neither store nor keep it.
+    /// outlasts the table, unlike its row filter. Releases up to 0.1.5 store none.
     #[serde(serialize_with = "encode", deserialize_with = "decode")]
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     whole: BTreeSet<NameHash>,

@@ -115,7 +115,7 @@ pub(crate) struct Gap {
     /// a gap only if events are missing.
     pub(crate) is_tentative: bool,
     /// Whether every cause of a tentative gap is routine, such as a kill, so that it warns only with
-    /// evidence. Releases up to 0.1.4 neither store nor keep this, so their periods always warn.
+    /// evidence. Releases up to 0.1.4 do not store this, so their periods always warn.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_routine: bool,
     /// An event that was skipped deliberately.

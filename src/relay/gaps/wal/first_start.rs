@@ -37,10 +37,10 @@ pub(in crate::relay) struct FirstStartNote {
     /// The outboxes that the first start has covered, once the configured slot is about to be created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::relay) tables: Option<KnownTables>,
-    /// See [`Self::unfinished_snapshot`]. Releases up to 0.1.5 neither store nor keep this.
+    /// See [`Self::unfinished_snapshot`]. Releases up to 0.1.5 store none.
     #[serde(skip_serializing_if = "Option::is_none")]
     snapshot: Option<SnapshotExtent>,
-    /// The rows of that snapshot. Releases up to 0.1.6 neither store nor keep this.
+    /// The rows of that snapshot. Releases up to 0.1.6 store none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::relay) owed_rows: Option<OwedRows>,
 }

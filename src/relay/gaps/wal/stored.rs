@@ -292,7 +292,7 @@ impl Stored {
         self.record.is_none() && self.gaps == blank
     }
 
-    /// Returns whether the state is outside its publication's comment, where 0.1.4 does not update it.
+    /// Returns whether the state is outside its publication's comment.
     pub(in crate::relay) const fn is_apart(&self) -> bool {
         self.origin.publication.is_some()
     }

@@ -86,7 +86,7 @@ impl TableMapping {
     /// Returns all columns on which the role needs the UPDATE privilege, quoted.
     pub(crate) fn assigned_columns(&self, locks_rows: bool) -> Vec<String> {
         let mut columns = self.written_columns();
-        // `FOR UPDATE` requires the privilege on any one column. Earlier releases granted this one.
+        // `FOR UPDATE` requires the privilege on any one column. Existing roles have it on this one.
         if locks_rows && columns.is_empty() {
             let error = self.error.as_ref().map(|column| column.name.as_str());
             columns.push(error.unwrap_or(self.order_column()));

@@ -1,6 +1,6 @@
 //! Publishes a session's connector in advisory locks, which need no privilege to take or to list.
 //!
-//! `application_name` cannot carry it, because earlier releases and users' queries expect `outboxd`.
+//! `application_name` cannot carry it, because other replicas and users' queries expect `outboxd`.
 //! Each lock's key is [`TAG`], an index, and five bytes of the identity. The locks are shared, so they
 //! exclude nobody, and they end with their session.
 

@@ -8,7 +8,6 @@ use crate::source::changes::Result;
 
 impl ChangeTableSession {
     /// Returns the lock that only a replica takes, and the one that says that such a lock is held.
-    /// Earlier releases take neither.
     fn identity_locks(&self) -> [String; 2] {
         let name = hex::encode(short_digest(&self.source.connector));
         [

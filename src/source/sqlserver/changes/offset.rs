@@ -1,9 +1,9 @@
 //! The position in Kafka Connect's offsets topic, for a connector that has no position table.
 //!
 //! The fields are Debezium's (`SqlServerOffsetContext`), and two of outboxd's own. `outboxd_tables`
-//! lists the tables whose changes have been read, which is all that earlier releases know, and
-//! `outboxd_position` has the rest of the position. Both are text, because Kafka Connect accepts only
-//! scalar fields.
+//! lists the tables whose changes have been read. `outboxd_position` has the rest of the position,
+//! and no longer applies once an operator has changed the LSN. Both are text, because Kafka Connect
+//! accepts only scalar fields.
 //!
 //! Debezium's key has the server's spelling of the database. If `database.names` differs from it in
 //! case, the offset is stored under both spellings.

@@ -1,8 +1,8 @@
 //! The position table as a [`PositionStore`].
 //!
-//! It has a row with the LSN for each table whose changes have been read, which is all that earlier
-//! releases know. The rest of the position is a record beside them (see `record_rows`). The session
-//! that writes the position also holds the connector's lock.
+//! It has a row with the LSN for each table whose changes have been read. The rest of the position
+//! is a record beside them (see `record_rows`). The session that writes the position also holds the
+//! connector's lock.
 
 use async_trait::async_trait;
 

@@ -59,8 +59,8 @@ impl ReadTable {
     }
 }
 
-/// The stored form of a [`ResumePoint`]. It repeats the LSN, because an operator or an earlier
-/// release can move the position without it.
+/// The stored form of a [`ResumePoint`]. It repeats the LSN, because an operator can move the
+/// position without it.
 #[derive(Serialize, Deserialize)]
 struct Details {
     lsn: String,

@@ -94,7 +94,7 @@ impl Deployment {
         self.spawn(fault, true).await;
     }
 
-    /// Adds a replica that behaves like one of release 0.1.4.
+    /// Adds a replica that joins no sharing group.
     pub(super) async fn add_outside_group(&mut self) {
         self.spawn(None, false).await;
     }

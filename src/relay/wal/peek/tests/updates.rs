@@ -95,7 +95,7 @@ async fn headers(case: &StoredCase, options: &[(&str, &str)], names: &[&str]) ->
     records.iter().map(describe).collect()
 }
 
-/// The numbers are those of release 0.1.5, which also sent the update with the number 1.
+/// Stored positions contain these numbers, so the update keeps the number 1.
 #[tokio::test]
 async fn update_that_keeps_the_key_is_numbered_but_not_sent() {
     let changes = vec![

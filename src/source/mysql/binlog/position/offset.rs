@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::{BinlogFile, BinlogPosition, FIRST_EVENT, TransactionMark};
 
-/// Changes only if an earlier release would misread the fields.
+/// Changes only if the meaning of an existing field does.
 const VERSION: u32 = 1;
 
 #[derive(Default, Serialize, Deserialize)]
