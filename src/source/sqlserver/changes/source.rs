@@ -11,8 +11,8 @@ use crate::model::finding::Finding;
 use crate::model::{ConnectorIdentity, ErrorClass, TableName};
 use crate::source::SourceOrigin;
 use crate::source::changes::{ChangeSession, ChangeSource, EarlierRows, Result, StoredTables};
-use crate::source::poll::interface::PollSource;
 use crate::source::sqlserver::SqlServerOptions;
+use crate::source::sqlserver::polling::findings::diagnose;
 
 /// The settings of a connector that reads change tables.
 #[derive(Clone)]
@@ -77,6 +77,6 @@ impl ChangeSource for ChangeTableSource {
     }
 
     fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Option<Finding> {
-        Some(self.options.diagnose(error, class))
+        Some(diagnose(error, class))
     }
 }
