@@ -6,7 +6,7 @@ use crate::cli::block_on;
 use crate::config::Connector;
 use crate::driver;
 use crate::ops::{EventFinder, EventQuery, FoundEvent};
-use crate::relay::{EventSearch, EventState, Failure, LocatedEvent, Selection, Whereabouts};
+use crate::relay::{EventSearch, Failure, LocatedEvent, Selection, Whereabouts};
 
 /// Number of events returned by a query for the latest events.
 const LATEST_EVENT_COUNT: usize = 20;
