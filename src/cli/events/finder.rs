@@ -6,7 +6,7 @@ use crate::cli::block_on;
 use crate::config::Connector;
 use crate::driver;
 use crate::ops::{EventFinder, EventQuery, FoundEvent};
-use crate::relay::{EventSearch, EventState, Failure, LocatedEvent, Selection, Whereabouts};
+use crate::relay::{EventSearch, Failure, LocatedEvent, Selection, Whereabouts};
 
 /// Number of events returned by a query for the latest events.
 const LATEST_EVENT_COUNT: usize = 20;
@@ -65,12 +65,7 @@ fn to_found_events(LocatedEvent { event, state }: &LocatedEvent) -> Vec<FoundEve
     let base = FoundEvent {
         id: event.id.clone(),
         written: written_at,
-        // Two states have other names in the released API.
-        state: match state {
-            EventState::Pending => "waiting",
-            EventState::Unknown(_) => "not known",
-            state => state.name(),
-        },
+        state: state.name(),
         topic: None,
         partition: None,
         offset: None,

@@ -1,12 +1,12 @@
 //! Helpers that query the outbox table through the source's API.
 
-use outboxd::model::{Disposition, DispositionResolver, TableFilter, TableSelection};
-use outboxd::source::postgres::{
-    Keep, QueryResult, Queue, QueueColumns, QueueOptions, RowQuery, Share,
+use outboxd::internals::model::{Disposition, DispositionResolver, TableFilter, TableSelection};
+use outboxd::internals::poll::{
+    Keep, QueryResult, QueueColumns, QueueOptions, RowHandle, RowQuery, Share, TableMapping,
 };
-use outboxd::source::sqlserver::{Database, SqlServerError};
+use outboxd::internals::sqlserver::{Database, SqlServerError};
 
-pub async fn queue(database: &Database, keep: Keep) -> Queue {
+pub async fn queue(database: &Database, keep: Keep) -> TableMapping {
     let selection = TableFilter::new(Some("dbo.OutboxMessages"), None).unwrap();
     let selection = TableSelection::new(selection);
     let selection = selection.routed(
@@ -26,7 +26,7 @@ pub async fn queue(database: &Database, keep: Keep) -> Queue {
 
 pub async fn read_batch(
     database: &Database,
-    queue: &Queue,
+    queue: &TableMapping,
     share: &Share,
     excluded: &[i64],
 ) -> Result<QueryResult, SqlServerError> {
@@ -39,4 +39,12 @@ pub async fn read_batch(
 
 pub fn row_numbers(batch: &QueryResult) -> Vec<i64> {
     batch.rows.iter().map(|row| row.number).collect()
+}
+
+/// Returns the current versions of the pending rows.
+pub async fn read_handles(database: &Database, queue: &TableMapping) -> Vec<RowHandle> {
+    let share = Share::unclaimed(queue.relation().id);
+    let batch = read_batch(database, queue, &share, &[]).await.unwrap();
+    let rows = batch.rows.into_iter();
+    rows.map(|row| row.into_polled().handle).collect()
 }
