@@ -52,12 +52,12 @@ pub(crate) use explain::{ExplainedProperty, Explanation, explain, reference};
 #[cfg(test)]
 pub(crate) use explain::{debezium_options, own_options};
 pub use forms::mentions_connector;
+#[cfg(feature = "internals")]
 pub use forms::{parse_keys, properties};
 pub(crate) use load::{LoadedConnector, load_connector, load_verified};
-pub(crate) use load_all::{check_conflicts, load_connectors, refuse_connector, shared_slot};
-pub use options::known::{KnownOption, PropertyStatus, Section, Status};
+pub(crate) use load_all::{check_conflicts, load_connectors, shared_slot};
+pub use options::known::{PropertyStatus, Section, Status};
 pub use options::rows::OPTIONS;
-pub use origin::{Layer, Origin};
 pub(crate) use raw::credentials::find_new_address;
 pub(crate) use raw::overrides::is_secret_override;
 pub(crate) use raw::tls_signs::{DatabaseTlsOptions, to_driver_name};

@@ -36,7 +36,7 @@ pub(crate) use command::{CommandError, Output};
 pub(crate) use dead_rows::DeadRows;
 pub(crate) use interface::{SkipTarget, SourceDriver};
 pub(crate) use run::{
-    CLOSING_GRACE, ThreadFailure, run, run_all, run_alone, run_among_others, watch_idle_slot,
+    CLOSING_GRACE, ThreadFailure, run_all, run_alone, run_among_others, watch_idle_slot,
 };
 pub(crate) use setup::SetupRequest;
 pub(crate) use status::{Details, Field, Remark, SourceBacklog, TableFields};

@@ -105,7 +105,7 @@ pub use key_source::KeySource;
 pub(crate) use large_objects::LargeObjects;
 pub(crate) use lateness::{BacklogSample, BacklogTrend, OldestEvent, is_late};
 pub(crate) use log_ends::LogEnds;
-pub use lsn::{Confirmed, ConfirmedLsn, Lsn, ParseLsnError};
+pub use lsn::{Confirmed, ConfirmedLsn, Lsn};
 pub(crate) use name::Naming;
 pub use name::{
     InvalidName, MAX_IDENTIFIER_BYTES, MAX_TOPIC_BYTES, PublicationName, SlotName, TableName,
@@ -138,7 +138,7 @@ pub(crate) use source_kind::{ConnectorClass, DatabaseKind, SourceKind};
 pub(crate) use sql_fragment::{Assignment, PlainSelect, Predicate, ValueKind};
 pub use table::{
     ColumnFacts, Disposition, DispositionResolver, IgnoreReason, TableFacts, TableFilter,
-    TableFilterError, TableKind, TableSelection, UnmatchedEntry,
+    TableKind, TableSelection, UnmatchedEntry,
 };
 pub(crate) use table::{
     ColumnMigrations, LaterColumns, MappingOptions, SnapshotNarrowing, SnapshotQuery, SourceTopics,

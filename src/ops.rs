@@ -49,7 +49,6 @@ pub use connect::{EventFinder, EventQuery, FoundEvent};
 pub use connector_info::ConnectorInfo;
 pub use connector_status::ConnectorStatus;
 /// Alias kept for compatibility with existing users of the crate.
-pub use connector_status::ConnectorStatus as Connector;
 pub use control::DesiredState;
 pub use http::{ListenError, Server};
 pub use logging::{LogFormat, init, set_default_connector};

@@ -40,15 +40,13 @@ pub(crate) mod wal;
 
 pub use crate::source::postgres::lock_wait::{inspect_server, with_blocker_reports};
 pub(crate) use crate::translate::avro::readable_text;
-pub use audit::{Absence, Audit, Counts, MissingEvent, Place, Whereabouts, WrittenRow};
+pub use audit::{Audit, Counts, MissingEvent, Whereabouts, WrittenRow};
 pub(crate) use audit::{AuditProgress, AvroValues};
 pub(crate) use audit::{EventSearch, EventState, LocatedEvent, LogHistory};
-pub use change_tables::ChangeOffset;
 pub(crate) use changes::{ChangeSkipError, ChangeSkipRequest, skip_changes};
 pub use delivery::ack;
 pub(crate) use delivery::exactly_once::Guarantee;
-pub(crate) use error::{AckError, HeartbeatError, ProtocolViolation, cause};
-pub use error::{EventError, SkipError};
+pub use error::EventError;
 pub(crate) use error::{Failure, PreflightError, RunFailure};
 pub(crate) use event::OwnedRecord;
 pub(crate) use event::RecordDecoder;
@@ -62,14 +60,13 @@ pub(crate) use gaps::resolve::{
 pub(crate) use gaps::wal::{
     Place as StorePlace, State as WalState, Stored as StoredState, WalStore,
 };
-pub use offsets::{DebeziumOffset, OffsetLookup};
+pub use offsets::OffsetLookup;
 pub(crate) use offsets::{return_offset, worker_offset};
 pub use planned::PlannedTable;
 pub(crate) use poll::{
-    BacklogReport, PollPlanner, PolledOutboxes, TableGuard, check_polled_tables,
-    check_with_backlogs, diagnose_polled_tables, discard_row, expired_rows_finding,
-    find_tables_with_row, follow_pending_rows, name_dead_rows, peek_pending_rows,
-    preview_retention,
+    BacklogReport, PolledOutboxes, TableGuard, check_polled_tables, check_with_backlogs,
+    diagnose_polled_tables, discard_row, expired_rows_finding, find_tables_with_row,
+    follow_pending_rows, name_dead_rows, peek_pending_rows, preview_retention,
 };
 pub(crate) use replay::StoredEvents;
 pub use replay::{Replay, Selection};

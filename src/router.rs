@@ -29,9 +29,9 @@ use std::sync::Arc;
 
 use foldhash::HashMap;
 
-use crate::model::{
-    ErrorClass, LaterColumns, MatchError, Relation, Row, TableName, TopicName, Value,
-};
+#[cfg(test)]
+use crate::model::ErrorClass;
+use crate::model::{LaterColumns, MatchError, Relation, Row, TableName, TopicName, Value};
 
 pub use detection::{AutoDetect, CommonColumns};
 pub(crate) use expression::{
@@ -41,14 +41,14 @@ pub(crate) use message::{ComputedColumn, MessageId, MessageKey, MessageOptions, 
 pub use options::{MissingColumn, OnUpdate, Options};
 pub(crate) use outline::{Outline, ValueKind};
 pub use placement::{Place, Placement, PlacementError, parse_placements};
-pub use plan::{ID_HEADER, PlacedColumn, Plan, PlanError};
+pub use plan::{ID_HEADER, Plan, PlanError};
 pub(crate) use record::{ConnectRecord, ENVELOPE_SUFFIX, Part, RecordHeader};
 pub(crate) use reshape::Reshape;
 pub(crate) use selector::{Selector, SelectorError};
 pub(crate) use settings::RouterSettings;
 pub(crate) use template::TopicTemplate;
-pub use topic::{TopicRoute, TopicRouteError, valid_topic};
-pub use topic_map::{TopicMap, TopicMapError};
+pub use topic::{TopicRoute, TopicRouteError};
+pub use topic_map::TopicMap;
 pub(crate) use trace::{EventTrace, TraceOptions, TraceProblem};
 pub use transforms::{ChainError, Condition, Predicate};
 pub(crate) use transforms::{
@@ -263,6 +263,7 @@ impl fmt::Debug for Router {
 
 impl RouteError {
     /// Returns the error class, which determines how the relay handles the error (rule R9).
+    #[cfg(test)]
     pub fn class(&self) -> ErrorClass {
         match self {
             Self::NullRoute { .. }

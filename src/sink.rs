@@ -38,8 +38,7 @@ pub use error::{BrokerError, BrokerErrorKind, SinkError};
 pub use failure::{DeliveryFailure, RetryDelay};
 pub use kafka::{
     ClusterInfo, FixedPartition, KafkaOptions, SettingValidity, TopicCreation, TopicGroup,
-    TopicSettings, client_library_version, inspect as inspect_kafka, partition_of,
-    validate_setting,
+    TopicSettings, client_library_version, partition_of, validate_setting,
 };
 pub(crate) use offset_topic::OffsetTopic;
 pub(crate) use preview::MessagePreview;
@@ -54,10 +53,7 @@ pub(crate) use records::{
 pub(crate) use replica_group::{GroupView, ReplicaGroup};
 pub(crate) use reports::RouteRefusal;
 pub use reports::{DeliveryReport, Reports};
-pub use servicebus::{
-    EntitySettings, EntityState, ServiceBusCredential, ServiceBusOptions,
-    inspect as inspect_service_bus,
-};
+pub use servicebus::{EntitySettings, EntityState, ServiceBusCredential, ServiceBusOptions};
 pub(crate) use size_limits::SizeLimits;
 pub(crate) use status_topic::StatusTopic;
 pub(crate) use transactions::{

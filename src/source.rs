@@ -22,5 +22,4 @@ mod waiting;
 pub use self::{error::DatabaseError, heartbeat::HeartbeatTarget, origin::SourceOrigin};
 pub(crate) use error::DatabaseErrorKind;
 pub use error::RowFailure;
-pub use mysql::binlog::parsers as binlog_parsers;
 pub(crate) use waiting::report_during;

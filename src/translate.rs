@@ -81,7 +81,7 @@ pub(crate) use message::EventMessage;
 pub(crate) use pipeline::Pipeline;
 pub(crate) use position::{Position, SnapshotMarker};
 pub(crate) use problem::TranslationFailure;
-pub use problem::{EventProblem, MessageProblem, TableError, TableProblem, TranslateError};
+pub use problem::{EventProblem, TableError, TranslateError};
 pub(crate) use record::TranslatedRecord;
 pub(crate) use selected::HeaderEquivalence;
 

@@ -210,6 +210,7 @@ pub(super) fn worker_variables(environment: &Environment, report: &mut ConfigRep
 
 /// Parses `bytes` as a configuration file and returns each key with its line number. On error,
 /// returns the offending line number, where 0 refers to the whole file.
+#[cfg(feature = "internals")]
 pub fn parse_keys(bytes: Vec<u8>) -> Result<Vec<(String, usize)>, usize> {
     let text = text::from_bytes(bytes).map_err(|error| error.line)?;
     let document = parse_document(&CandidateFile {

@@ -146,14 +146,6 @@ pub(crate) fn shared_slot<'c>(config: &'c Connector, other: &Connector) -> Optio
     (source.slot == other.slot && source.servers == other.servers).then_some(&source.slot)
 }
 
-/// Returns an error about a setting of a connector that has been loaded.
-pub(crate) fn refuse_connector(file: &Path, key: &str, what: &str, remedy: &str) -> ConfigErrors {
-    let mut report = ConfigReport::default();
-    report.problem(&file_origin(file), key, what, remedy);
-    let Err(errors) = report.finish(None::<std::convert::Infallible>);
-    errors
-}
-
 fn file_origin(path: &Path) -> Origin {
     let name: Arc<str> = path.to_string_lossy().into();
     Origin::file(Layer::Connector, &name)

@@ -20,7 +20,7 @@ mod table;
 mod tree;
 mod walk;
 
-use super::{Converter, Data, FieldNames, Kind, Schema};
+use super::{Converter, FieldNames, Kind, Schema};
 use document::Document;
 pub(crate) use json::JsonWriter;
 use limit::PayloadLimit;
@@ -107,23 +107,8 @@ pub(crate) struct Expanded<'t> {
 /// The stack size for threads that convert events, matching the main thread's on Linux. Maximally
 /// nested JSON needs about 4 MB in an unoptimised build, but new threads default to 2 MB.
 pub(crate) const STACK_BYTES: usize = 8 * 1024 * 1024;
-/// The name of the outermost struct if the payload column has its default name.
-const ROOT_SCHEMA_NAME: &str = "payload";
 
 impl Expansion {
-    /// Expands a JSON object into a schema and a value.
-    ///
-    /// # Errors
-    /// Returns an error if the text is not an object that a schema fits.
-    pub fn expand(&self, text: &str) -> Result<(Schema, Data), ExpansionError> {
-        let expanded = self.read(text, ExpansionLimit::for_records(Some(usize::MAX)));
-        let tree = expanded.and_then(|expanded| Ok(expanded.to_tree(Some(ROOT_SCHEMA_NAME))?));
-        tree.map_err(|failure| match failure {
-            ExpansionFailure::Unsuitable(reason) => reason,
-            ExpansionFailure::Oversized(_) => ExpansionError::NoJson,
-        })
-    }
-
     /// Like [`Self::read`], but accepts any valid JSON unless the converter needs a schema.
     pub(crate) fn read_for(
         self,

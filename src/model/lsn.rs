@@ -38,11 +38,6 @@ impl Lsn {
     pub const fn previous(self) -> Self {
         Self(self.0.saturating_sub(1))
     }
-
-    /// Returns whether this is `0/0`.
-    pub const fn is_zero(self) -> bool {
-        self.0 == 0
-    }
 }
 
 impl fmt::Display for Lsn {

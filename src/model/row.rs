@@ -123,6 +123,7 @@ impl<'a> Row<'a> {
     }
 
     /// Returns whether the row has no columns.
+    #[cfg(feature = "internals")]
     pub fn is_empty(&self) -> bool {
         self.values.is_empty()
     }

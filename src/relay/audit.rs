@@ -39,14 +39,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub(crate) use decisions::LogHistory;
 pub(super) use decisions::exclude_skipped;
-pub use find::{Absence, Whereabouts, WrittenRow};
 pub(crate) use find::{EventSearch, LocatedEvent};
+pub use find::{Whereabouts, WrittenRow};
 pub(super) use limits::{AuditLimits, Omission};
 pub(crate) use progress::AuditProgress;
 pub(super) use rows::id_column;
 pub(crate) use state::EventState;
 pub(crate) use trace::AvroValues;
-pub use trace::Place;
 pub(super) use verdict::{Assumptions, is_too_young_to_expire};
 
 use super::error::Failure;

@@ -8,7 +8,6 @@ mod status;
 
 use std::sync::Arc;
 
-pub use adopt::ChangeOffset;
 pub(crate) use adopt::ChangesAdoption;
 pub(crate) use status::ChangeTableStatus;
 

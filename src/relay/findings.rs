@@ -19,9 +19,6 @@ pub(crate) use messages::check_messages;
 pub(crate) use namesakes::check_namesakes;
 use registry::check_registries;
 pub(crate) use routes::sample_route_values;
-pub(crate) use sink::route_values_to_topics;
 pub(crate) use sink::{TopicSample, check_with_sink};
 
-pub use super::wal::findings::SlotUse;
-pub use crate::model::Fix;
 pub(crate) use crate::translate::LargeObjectColumn;

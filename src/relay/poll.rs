@@ -68,7 +68,7 @@ pub(crate) use check::{check_polled_tables, check_with_backlogs, diagnose_polled
 pub(crate) use discard::{discard_row, find_tables_with_row};
 pub(crate) use follow::follow_pending_rows;
 pub(super) use lifecycle::PollRelay;
-pub(crate) use outboxes::{PollPlanner, PolledOutboxes};
+pub(crate) use outboxes::PolledOutboxes;
 pub(crate) use peek::peek_pending_rows;
 pub(crate) use retention::{expired_rows_finding, preview_retention};
 pub(crate) use table_guard::TableGuard;

@@ -1,7 +1,9 @@
 //! Routing plans, which resolve the configured column names to column indexes.
 
 use super::{ChainError, MessageOptions, MissingColumn, Place, RouterSettings};
-use crate::model::{ErrorClass, LaterColumns, MatchError, Relation, TableName, TypeOid};
+#[cfg(test)]
+use crate::model::ErrorClass;
+use crate::model::{LaterColumns, MatchError, Relation, TableName, TypeOid};
 
 /// Name of the header that carries the event ID.
 pub const ID_HEADER: &str = "id";
@@ -334,6 +336,7 @@ fn missing_column_error(relation: &Relation, column: &str, option: &'static str)
 impl PlanError {
     /// Returns the error class (rule R9). It is always fatal, because an operator must fix the
     /// table or the options.
+    #[cfg(test)]
     pub fn class(&self) -> ErrorClass {
         ErrorClass::Fatal
     }

@@ -1,7 +1,5 @@
 //! Regex-based mapping from route values to topic names.
 
-use std::sync::Arc;
-
 use super::{MessageOptions, RouteError};
 use crate::model::{
     Case, JavaPattern, JavaReplacement, MatchError, Naming, PatternError, ReplacementError,
@@ -88,14 +86,6 @@ impl Default for TopicRoute {
         Self::new(DEFAULT_REGEX, DEFAULT_REPLACEMENT)
             .expect("the default pattern and replacement are valid")
     }
-}
-
-/// Validates a topic name.
-///
-/// # Errors
-/// Returns an error if the name violates Kafka's naming rules.
-pub fn valid_topic(name: String) -> Result<TopicName, RouteError> {
-    validate(Naming::Kafka, name)
 }
 
 pub(super) fn validate(naming: Naming, name: String) -> Result<TopicName, RouteError> {

@@ -54,6 +54,7 @@ impl TopicMap {
     ///
     /// # Errors
     /// Returns an error if an entry is malformed or duplicated, or a topic name is invalid.
+    #[cfg(test)]
     pub fn parse(text: &str) -> Result<Self, TopicMapError> {
         Self::parse_with(text, Naming::Kafka)
     }

@@ -168,7 +168,7 @@ impl TransformChain {
     /// Returns the headers of all `InsertHeader` transforms.
     pub(crate) fn inserted_headers(&self) -> impl Iterator<Item = &RecordHeader> {
         self.transforms().filter_map(|transform| match transform {
-            Transform::InsertHeader { header, .. } => Some(header),
+            Transform::InsertHeader(header) => Some(header),
             _ => None,
         })
     }

@@ -68,7 +68,6 @@ pub use probe::KafkaProbe;
 pub(crate) use producer::OrderedProducer;
 pub use ranges::{SettingValidity, validate_setting};
 pub(crate) use replica_group::KafkaReplicaGroup;
-pub(crate) use settings::TRANSACTION_PROPERTIES;
 pub(crate) use spread::SpreadOptions;
 pub(crate) use status_topic::KafkaStatusTopic;
 

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 
-pub use inspect::{EntityState, inspect};
+pub use inspect::EntityState;
 pub use options::{ServiceBusCredential, ServiceBusOptions};
 pub use settings::EntitySettings;
 

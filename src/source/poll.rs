@@ -42,7 +42,6 @@ mod status;
 mod stranded;
 mod transactions;
 
-pub use crate::model::KeySource;
 pub use batch::{
     Batch, PolledRow, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, RowSet,
 };

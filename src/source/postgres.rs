@@ -28,19 +28,13 @@ mod version;
 mod write_order;
 
 pub use crate::model::{
-    ColumnFacts, Disposition, DispositionResolver, IgnoreReason, TableFacts, TableFilter,
-    TableFilterError, TableKind, TableSelection, UnmatchedEntry,
+    IgnoreReason, TableFacts, TableFilter, TableKind, TableSelection, UnmatchedEntry,
 };
 // Types shared by all sources, re-exported because earlier releases exposed them at this path.
-pub use crate::source::poll::numbered::{Frontier, QueryResult, QueuedRow, RowQuery};
-pub use crate::source::poll::{
-    Backlog, DeadRow, DeadSelection, Instance, Keep, NumberSource, QueueColumns, QueueFacts,
-    QueueOptions, QueueProblem, Share, Sharing, TableMapping as Queue,
-};
+pub use crate::source::poll::{Keep, QueueColumns, QueueOptions};
 pub use crate::source::table::{
-    CapturedTable, DeliveredRows, FetchSize, FetchSize as Pace, Generated, HiddenRows,
-    OutboxColumn, OutboxFacts, Partition, RowCondition, RowSecurity, RowSelection, Storage,
-    StoredRow,
+    CapturedTable, DeliveredRows, Generated, OutboxColumn, OutboxFacts, Partition, RowCondition,
+    RowSecurity, RowSelection, Storage, StoredRow,
 };
 pub use connect::client_certificate::ClientCertificate;
 pub use connect::frame::Inbound;
@@ -54,15 +48,14 @@ pub use options::{
     Authorities, PublicationAutocreate, SnapshotMode, SourceOptions, SslMode, TlsOptions,
 };
 pub(crate) use polling::coordination::check_pooler;
-pub(crate) use polling::inspect_polled_tables;
 pub(crate) use pooler::Backend;
 pub use queue::PlannedQueue;
-pub(crate) use queue::{LeaseTable, column_properties, plan_schema, polling_peers, unlock_rows};
+pub(crate) use queue::{LeaseTable, polling_peers};
 pub(crate) use session::addition::Addition;
 pub use session::admin::password_verifier;
 pub use session::blockers::Blocker;
 pub(crate) use session::catalog_writes::CatalogWrites;
-pub use session::cleanup::{CleaningFacts, RouteStats, can_store_uuid};
+pub use session::cleanup::RouteStats;
 pub(crate) use session::cleanup::{TupleVersion, VersionVisitor};
 pub(crate) use session::completed_row::{RowCompletion, RowSearch};
 pub(crate) use session::gap::{
@@ -86,7 +79,7 @@ pub(crate) use session::ownership::{
 pub(crate) use session::pages::{PageSummary, TableSize, dated_since, from_page, in_pages};
 pub use session::publication::{
     add_to_publication, create_publication, publication_addition, publication_creation,
-    remember_external_slot, remember_slot, slot_marking,
+    slot_marking,
 };
 pub(crate) use session::publication::{ignore_deferrable_error, wrap_in_do_block};
 pub(crate) use session::removal::{CommentedPublication, state_removal_sql};
@@ -101,11 +94,9 @@ pub(crate) use session::slot_owner::{
     RecordedSlot, SlotOwner, owner_record_prefix, owner_record_sql, recorded_owners,
 };
 pub(crate) use session::slot_record::STATS_DELAY;
-pub use session::slot_record::{
-    RecordedPosition, SlotReads, SlotRecord, forget_slot_record, record_slot,
-};
+pub use session::slot_record::{SlotReads, SlotRecord};
 pub(crate) use session::slot_trial::{Decoding, SlotTrial};
-pub use session::snapshot::{Snapshot, SnapshotSession, TemporarySlot};
+pub use session::snapshot::SnapshotSession;
 pub use session::standbys::Standbys;
 pub(crate) use session::state::{Comment, StateComments};
 pub(crate) use slot_rows::SlotReader;

@@ -3,7 +3,7 @@
 use super::document::{CandidateFile, Diagnostic, Document, RawProperty};
 use crate::config::dialect::is_server_key;
 use crate::config::text::is_quoted;
-pub use crate::model::java_properties::{MalformedEscape, Property, parse};
+pub use crate::model::java_properties::{Property, parse};
 use crate::router::MessageOptions;
 
 /// Accepts any input as a fallback, because almost any text is a valid Java properties file.

@@ -1,11 +1,6 @@
 //! The configured mapping of polled tables.
 
-use std::sync::Arc;
-
-use crate::model::{
-    Assignment, ChangeOptions, Computation, DocumentOptions, GapAuditOptions, Predicate,
-    SnapshotNarrowing, TableName, ZoneSetting,
-};
+use crate::model::{Assignment, Computation, DocumentOptions, Predicate, TableName, ZoneSetting};
 
 /// The options that describe a table's rows. What is not set is detected.
 #[derive(Debug, Clone, Default)]

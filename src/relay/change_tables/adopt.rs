@@ -61,15 +61,6 @@ impl ChangeOffset {
 }
 
 impl ChangesAdoption {
-    /// Inspects the change tables, the stored positions and Debezium's offset, without changing
-    /// them.
-    ///
-    /// # Errors
-    /// Fails if the database cannot be read.
-    pub(crate) async fn assess(config: &SqlServerSettings) -> Result<Self, Failure> {
-        Ok(Self::assess_with_store(config).await?.0)
-    }
-
     /// Like [`Self::assess`], and also returns whether outboxd's position is in the offsets topic.
     pub(crate) async fn assess_with_store(
         config: &SqlServerSettings,

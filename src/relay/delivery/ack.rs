@@ -233,12 +233,6 @@ impl<P: Copy + Default + Ord> AckWindow<P> {
         self.events.len()
     }
 
-    /// Returns the number of acknowledged events that precede the oldest event in flight and belong
-    /// to unconfirmed transactions.
-    pub const fn acknowledged_unconfirmed(&self) -> u64 {
-        self.first - self.unconfirmed_from
-    }
-
     /// Returns the number of events that are no longer in flight.
     pub(super) const fn acknowledged(&self) -> u64 {
         self.first

@@ -55,14 +55,6 @@ pub(crate) struct Rollback {
 }
 
 impl Adoption {
-    /// Reads the slot and Debezium's offset without changing anything.
-    ///
-    /// # Errors
-    /// Fails if the database cannot be queried.
-    pub(crate) async fn assess(config: &PostgresSettings) -> Result<Self, Failure> {
-        Ok(Box::pin(Handover::inspect(config)).await?.adoption)
-    }
-
     /// Returns whether a server process is reading the slot.
     pub(crate) fn is_active(&self) -> bool {
         self.slot.as_ref().is_some_and(|slot| slot.active)

@@ -31,11 +31,7 @@ pub(crate) enum Transform {
     Route,
     /// `DecodeLogicalDecodingMessageContent`: turns a logical decoding message into an envelope.
     DecodeMessage,
-    InsertHeader {
-        header: RecordHeader,
-        /// The value as configured.
-        literal: Arc<str>,
-    },
+    InsertHeader(RecordHeader),
     DropHeaders(Arc<[String]>),
     /// `RegexRouter`
     Rename(Box<TopicRoute>),
@@ -85,10 +81,7 @@ impl From<MatchError> for TransformError {
 impl Transform {
     pub(crate) fn insert_header(name: &str, literal: &str) -> Self {
         let (schema, data) = convert::literal(literal);
-        Self::InsertHeader {
-            header: RecordHeader::new(name, Part::new(schema, data)),
-            literal: literal.into(),
-        }
+        Self::InsertHeader(RecordHeader::new(name, Part::new(schema, data)))
     }
 }
 
@@ -140,7 +133,7 @@ impl ChainStep {
                     record.value = message_value(true);
                 }
             }
-            Transform::InsertHeader { header, .. } => record.headers.push(header.clone()),
+            Transform::InsertHeader(header) => record.headers.push(header.clone()),
             Transform::DropHeaders(names) => drop_headers(names, &mut record.headers),
             Transform::Rename(route) => {
                 let rename = || route.rename(&record.topic).map(Arc::from);
@@ -181,7 +174,7 @@ impl ChainStep {
                 return Ok(false);
             }
             (Transform::DecodeMessage, ValueKind::Message) => outline.value = ValueKind::Change,
-            (Transform::InsertHeader { header, .. }, _) => outline.headers.push(header.clone()),
+            (Transform::InsertHeader(header), _) => outline.headers.push(header.clone()),
             (Transform::DropHeaders(names), _) => drop_headers(names, &mut outline.headers),
             (Transform::Rename(route), _) => {
                 if let Some(topic) = &mut outline.topic {

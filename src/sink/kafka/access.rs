@@ -171,20 +171,6 @@ impl KafkaAuth {
         rejected_at.is_some_and(|time| time.elapsed() <= Self::FAILURE_EXPIRY)
     }
 
-    /// Like [`Self::fetch_other_token`], but does not wait: a later call finds the new token.
-    pub(super) fn request_other_token(&self) -> bool {
-        let own = self.0.token.lock().clone();
-        let (Some(tokens), Some(own)) = (&self.0.tokens, own) else {
-            return false;
-        };
-
-        let has_other = tokens.try_get().is_ok_and(|token| !token.is_same_as(&own));
-        if !has_other {
-            tokens.replace(&own);
-        }
-        has_other
-    }
-
     /// Fetches a token in place of a rejected one. Returns whether it differs from the client's,
     /// which the client would keep until shortly before it expires.
     pub(super) async fn fetch_other_token(&self) -> bool {

@@ -85,6 +85,7 @@ impl OrderedProducer<Librdkafka> {
         Ok(Self::new(client, options.placement.clone(), spread))
     }
 
+    #[cfg(test)]
     pub(crate) fn blocking_probe(&self) -> KafkaProbe {
         self.client().blocking_probe()
     }

@@ -5,18 +5,18 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use rdkafka::error::{KafkaResult, RDKafkaErrorCode};
+use rdkafka::error::KafkaResult;
 use rdkafka::metadata::Metadata;
 use rdkafka::producer::Producer;
 use tokio::task::spawn_blocking;
 
-use super::access::{KafkaAuth, KafkaClientSettings};
+use super::access::KafkaClientSettings;
 use super::context::DeliveryContext;
 use super::spread::health;
 use super::trial::{self, TopicState};
 use super::{KafkaProducer, diagnosis, inspect};
 use crate::model::{Cause, Problem};
-use crate::sink::{Credentials, DeliveryFailure, Reports, Silence, SinkProbe};
+use crate::sink::{Credentials, Reports, Silence, SinkProbe};
 
 /// The number of topics and partitions above which the probe avoids requesting all metadata. At
 /// this size, the response is about 50 KB.
@@ -61,14 +61,7 @@ impl KafkaProbe {
 
     /// Checks that a broker is reachable. A delivery since the previous check or during this one
     /// counts as success; otherwise a request is sent. Blocks for at most `timeout`.
-    ///
-    /// # Errors
-    /// Returns a message if no broker responded or the producer has been closed.
-    pub fn check_reachable(&self, timeout: Duration) -> Result<(), String> {
-        self.check(timeout).map_err(|problem| problem.detail)
-    }
-
-    fn check(&self, timeout: Duration) -> Result<(), Problem> {
+    pub(super) fn check(&self, timeout: Duration) -> Result<(), Problem> {
         self.check_with(timeout, |producer| self.request_metadata(producer, timeout))
     }
 
@@ -117,18 +110,6 @@ impl KafkaProbe {
                 Err(Problem::new(producer.context().outage_cause(), detail))
             }
         }
-    }
-
-    /// Diagnoses why a record enqueued for `topic` at `since` is unacknowledged although the
-    /// brokers are reachable. Takes at most a small multiple of `timeout`.
-    pub async fn diagnose_delay(
-        &self,
-        topic: &str,
-        since: Instant,
-        timeout: Duration,
-    ) -> Option<String> {
-        let problem = SinkProbe::diagnose_delay(self, topic, since, timeout).await;
-        problem.map(|problem| problem.detail)
     }
 
     /// Requests metadata over the producer's own connections. This is the only available request
@@ -211,37 +192,6 @@ impl KafkaProbe {
             trial::run(settings, Some(topic.as_str()), timeout).await?;
         }
         Ok(())
-    }
-
-    /// Fails the producer if its credentials are rejected and others are available. This is for callers
-    /// of the released sink, which have no relay to replace it.
-    pub(crate) fn abandon_rejected_login(&self) {
-        let auth = self.with_context(|context| context.auth.clone());
-        let Some(auth) = auth.filter(KafkaAuth::is_rejected) else {
-            return;
-        };
-
-        if auth.request_other_token()
-            || self
-                .settings
-                .try_reload()
-                .is_ok_and(|new| new != self.settings)
-        {
-            self.reports.fail_producer(DeliveryFailure::from_producer_error(
-                RDKafkaErrorCode::Inconsistent,
-                "the brokers rejected the current credentials, and new credentials are available",
-            ));
-        }
-    }
-
-    /// Fails the producer, for a caller that has found that only a new client can reach the brokers.
-    pub fn abandon_producer(&self) {
-        self.reports
-            .fail_producer(DeliveryFailure::from_producer_error(
-                RDKafkaErrorCode::AllBrokersDown,
-                "the brokers are reachable only from a new client",
-            ));
-        self.reports.request_fatal_error_check();
     }
 }
 

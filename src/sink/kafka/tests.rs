@@ -503,11 +503,15 @@ async fn probe_detects_outage_and_recovery_while_idle() {
     let probe = fixture.sink.blocking_probe();
     let check = |timeout| {
         let probe = probe.clone();
-        tokio::task::spawn_blocking(move || probe.check_reachable(timeout))
+        tokio::task::spawn_blocking(move || probe.check(timeout))
     };
     assert_eq!(check(TEST_TIMEOUT).await.unwrap(), Ok(()));
     fixture.cluster.broker_down(1).unwrap();
-    let message = check(Duration::from_secs(2)).await.unwrap().unwrap_err();
+    let message = check(Duration::from_secs(2))
+        .await
+        .unwrap()
+        .unwrap_err()
+        .detail;
     assert!(message.contains("no broker responded"), "{message}");
     fixture.cluster.broker_up(1).unwrap();
     assert_eq!(check(TEST_TIMEOUT).await.unwrap(), Ok(()));
@@ -532,7 +536,7 @@ async fn producer_recovers_from_a_total_outage_without_its_bootstrap_server() {
         cluster.broker_down(broker).unwrap();
     }
     let probe = fixture.sink.blocking_probe();
-    let notice_outage = move || while probe.check_reachable(Duration::from_secs(2)).is_ok() {};
+    let notice_outage = move || while probe.check(Duration::from_secs(2)).is_ok() {};
     tokio::task::spawn_blocking(notice_outage).await.unwrap();
 
     cluster.broker_up(2).unwrap();
@@ -548,7 +552,7 @@ async fn large_cluster_probe_requests_one_known_topic() {
     let probe = fixture.sink.blocking_probe();
     let check = || {
         let probe = probe.clone();
-        tokio::task::spawn_blocking(move || probe.check_reachable(TEST_TIMEOUT))
+        tokio::task::spawn_blocking(move || probe.check(TEST_TIMEOUT))
     };
     assert!(!probe.is_costly());
     assert_eq!(check().await.unwrap(), Ok(()));
@@ -572,7 +576,7 @@ async fn delivery_satisfies_exactly_one_probe() {
     let probe = fixture.sink.blocking_probe();
     let check = || {
         let probe = probe.clone();
-        tokio::task::spawn_blocking(move || probe.check_reachable(Duration::from_secs(2)))
+        tokio::task::spawn_blocking(move || probe.check(Duration::from_secs(2)))
     };
     assert_eq!(check().await.unwrap(), Ok(()));
     assert!(check().await.unwrap().is_err());
@@ -635,7 +639,7 @@ async fn probe_fails_after_producer_is_dropped() {
     let fixture = Fixture::new(|_| {});
     let probe = fixture.sink.blocking_probe();
     drop(fixture.sink);
-    assert!(probe.check_reachable(TEST_TIMEOUT).is_err());
+    assert!(probe.check(TEST_TIMEOUT).is_err());
 }
 
 /// The client only logs this error and keeps retrying.
@@ -651,8 +655,8 @@ async fn producer_id_failure_is_diagnosed() {
     let probe = fixture.sink.blocking_probe();
     let diagnosis = async {
         loop {
-            match probe.diagnose_delay("t", since, TEST_TIMEOUT).await {
-                Some(message) => return message,
+            match crate::sink::SinkProbe::diagnose_delay(&probe, "t", since, TEST_TIMEOUT).await {
+                Some(problem) => return problem.detail,
                 None => fixture.collect_reports().await,
             }
         }
@@ -725,23 +729,4 @@ async fn trust_store_leaves_no_error_for_the_threads_other_tls_connections() {
     ];
     let _fixture = Fixture::with_properties(&properties, |_| {});
     assert!(openssl::error::ErrorStack::get().errors().is_empty());
-}
-
-#[test]
-fn released_sink_fails_only_if_its_login_is_rejected_and_has_changed() {
-    let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
-    for (is_rejected, key) in [(true, "old"), (false, "new"), (true, "new")] {
-        std::fs::write(&path, "old").unwrap();
-        let fixture =
-            Fixture::with_properties(&[("ssl.key.location", path.to_str().unwrap())], |_| ());
-        std::fs::write(&path, key).unwrap();
-        if is_rejected {
-            let auth = &fixture.sink.client().context().auth;
-            auth.record_error(RDKafkaErrorCode::Authentication, "");
-        }
-
-        fixture.sink.blocking_probe().abandon_rejected_login();
-
-        assert_eq!(fixture.reports.is_finished(), is_rejected && key == "new");
-    }
 }

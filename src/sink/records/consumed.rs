@@ -44,11 +44,6 @@ impl ConsumedRecord<'_> {
         self.0.value()
     }
 
-    /// Returns the value of the first header with the given name.
-    pub fn header(&self, name: &str) -> Option<&[u8]> {
-        self.headers().find(|(found, _)| *found == name)?.1
-    }
-
     /// Returns the approximate size before compression.
     pub(in crate::sink) fn size(&self) -> usize {
         const FRAMING_BYTES: usize = 8;

@@ -21,19 +21,8 @@ pub enum EntityState {
     Refused(String),
 }
 
-/// Connects to the namespace and attaches to each queue or topic without sending any messages.
-///
-/// # Errors
-/// Returns a message if the namespace is unreachable.
-pub async fn inspect(
-    options: &ServiceBusOptions,
-    entities: &[String],
-    timeout: Duration,
-) -> Result<Vec<(String, EntityState)>, String> {
-    inspect_with(options, entities, timeout, |_, _| {}).await
-}
-
-/// Like [`inspect`], and passes the order of each topic whose settings can be read to `on_topic`.
+/// Attaches to each queue or topic without sending any messages, and passes the order of each topic whose
+/// settings can be read to `on_topic`. Fails if the namespace is unreachable.
 pub(super) async fn inspect_with(
     options: &ServiceBusOptions,
     entities: &[String],

@@ -109,6 +109,7 @@ impl Account {
     ///
     /// # Errors
     /// Fails if the account key is invalid.
+    #[cfg(any(test, feature = "internals"))]
     pub fn new(endpoint: &str, credentials: &CosmosCredentials) -> Result<Self, CosmosError> {
         Self::with_options(endpoint, credentials, &ClientOptions::default())
     }
@@ -166,11 +167,6 @@ impl Account {
 
     pub(super) fn budget(&self) -> &Budget {
         &self.inner.budget
-    }
-
-    /// Returns the configured endpoint.
-    pub fn endpoint(&self) -> &str {
-        &self.inner.endpoint
     }
 
     /// Returns the request units consumed and the number of throttled requests since the last call.

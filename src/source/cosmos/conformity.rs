@@ -18,7 +18,7 @@ use super::mapping::MODIFIED_AT;
 use super::sample::{Sample, SampleEnd};
 use super::spelling::{self, find_similar};
 use super::timestamp::parse_timestamp;
-use super::{CosmosError, Database, NameMismatch, SpellingCheck, insertion_number};
+use super::{CosmosError, Database, NameMismatch, insertion_number};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{PropertyPath, scale_interval};
 use crate::source::advisory::Advisory;
@@ -99,30 +99,6 @@ struct Survey {
 }
 
 impl Database {
-    /// Checks the property names in a sample of events, and searches for documents that would be
-    /// events if the configured names were spelled differently.
-    ///
-    /// # Errors
-    /// Fails if the server rejects the request or is unavailable.
-    pub async fn check_spelling(&self) -> Result<SpellingCheck, CosmosError> {
-        let survey = self.survey().await?;
-        let Some(newest) = survey.observations.last() else {
-            return Ok(SpellingCheck::NoEvent);
-        };
-        let mut mismatches = survey.mismatches();
-        if let (State::Undefined(properties), []) = (&newest.state, &newest.misspellings[..]) {
-            let absent = properties.iter().filter(|(_, kind)| kind.is_none());
-            mismatches.extend(absent.map(|(property, _)| NameMismatch {
-                wanted: property.to_string(),
-                found: None,
-            }));
-        }
-        Ok(match mismatches.is_empty() {
-            true => SpellingCheck::Fits,
-            false => SpellingCheck::Differs(mismatches),
-        })
-    }
-
     /// Returns the findings of the last check.
     pub(super) async fn check_conformity(&self) -> Result<Vec<Finding>, CosmosError> {
         self.conformity_version().await?;

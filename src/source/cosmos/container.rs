@@ -67,8 +67,6 @@ pub struct FetchedDocument {
 /// A patch operation on a property of a document. The name of a nested one has the form `a->b`.
 #[derive(Debug, Clone)]
 pub enum PatchOperation<'c> {
-    /// Replaces a property, which must exist with exactly this name.
-    Replace(&'c str, Value),
     /// Sets a property, creating it if necessary.
     Set(&'c str, Value),
 }
@@ -322,7 +320,6 @@ impl Container {
 impl PatchOperation<'_> {
     fn to_json(&self) -> Value {
         let (op, name, value) = match self {
-            Self::Replace(name, value) => ("replace", name, value),
             Self::Set(name, value) => ("set", name, value),
         };
         // Escape the name as a JSON Pointer (RFC 6901).

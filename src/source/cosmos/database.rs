@@ -196,15 +196,7 @@ impl Database {
         RowCondition::Delivered(DeliveredRows(delivered.sql()))
     }
 
-    /// Reads the next batch of events.
-    ///
-    /// # Errors
-    /// Fails if the server rejects the request or is unavailable.
-    pub async fn take(&self, request: RowQuery<'_>) -> Result<QueryResult, CosmosError> {
-        self.take_except(request, Exclusions::default()).await
-    }
-
-    /// Like [`Self::take`], without the held events.
+    /// Returns the next pending events, without the held ones.
     pub(super) async fn take_unheld(
         &self,
         table: &TableMapping,

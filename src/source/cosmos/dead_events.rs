@@ -12,39 +12,7 @@ use crate::model::PropertyPath;
 use crate::source::poll::{DeadRow, DeadSelection, EventColumns, TableMapping};
 
 impl Database {
-    /// Returns up to `limit` of the selected dead events.
-    ///
-    /// # Errors
-    /// Fails if the server rejects the request or is unavailable.
-    pub async fn dead_rows(
-        &self,
-        selection: &DeadSelection,
-        limit: usize,
-    ) -> Result<Vec<DeadRow>, CosmosError> {
-        self.list_dead(None, selection, limit).await
-    }
-
-    /// Resets the attempt count of the selected events so that they are retried, and returns them.
-    ///
-    /// # Errors
-    /// Fails if the server rejects the request or is unavailable.
-    pub async fn retry(&self, selection: &DeadSelection) -> Result<Vec<DeadRow>, CosmosError> {
-        self.retry_dead(None, selection).await
-    }
-
-    /// Marks the selected events as published, records the reason, and returns them.
-    ///
-    /// # Errors
-    /// Fails if the server rejects the request or is unavailable.
-    pub async fn discard(
-        &self,
-        selection: &DeadSelection,
-        reason: &str,
-    ) -> Result<Vec<DeadRow>, CosmosError> {
-        self.discard_dead(None, selection, reason, None).await
-    }
-
-    /// Like [`Self::dead_rows`], with the ids and keys that `columns` select.
+    /// Returns up to `limit` of the selected dead events, with the ids and keys that `columns` select.
     pub(super) async fn list_dead(
         &self,
         columns: Option<&EventColumns>,
@@ -55,7 +23,7 @@ impl Database {
         Ok(events.into_iter().map(|(row, _)| row).collect())
     }
 
-    /// Like [`Self::retry`], with the ids and keys that `columns` select.
+    /// Resets the attempts of the selected events, and returns them with the ids and keys that `columns` select.
     pub(super) async fn retry_dead(
         &self,
         columns: Option<&EventColumns>,
@@ -66,7 +34,7 @@ impl Database {
             .await
     }
 
-    /// Like [`Self::discard`], with the ids and keys that `columns` select.
+    /// Marks the selected events as published, records the reason, and returns them with the ids and keys that `columns` select.
     pub(super) async fn discard_dead(
         &self,
         columns: Option<&EventColumns>,

@@ -120,11 +120,6 @@ impl EventDocument {
         StoredRow::from_document(self.values, self.missing_payload)
     }
 
-    /// Returns the event's values in column order.
-    pub fn into_values(self) -> Vec<Option<String>> {
-        self.values
-    }
-
     pub(super) fn value(&self, column: usize) -> Option<&str> {
         self.values.get(column)?.as_deref()
     }

@@ -129,6 +129,7 @@ impl Outbox {
     ///
     /// # Errors
     /// Fails if the server rejects the request or is unavailable.
+    #[cfg(any(test, feature = "internals"))]
     pub async fn take(&self, max_events: usize) -> Result<EventBatch, CosmosError> {
         self.take_except(max_events, &Exclusions::default()).await
     }
@@ -143,7 +144,7 @@ impl Outbox {
         self.with_tracker(|state| state.remove(number));
     }
 
-    /// Like [`Self::take`], without the excluded events.
+    /// Returns up to `max_events` pending events, without the excluded ones.
     pub(super) async fn take_except(
         &self,
         max_events: usize,

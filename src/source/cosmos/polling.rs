@@ -9,7 +9,7 @@ use async_trait::async_trait;
 
 use super::{CosmosCredentials, CosmosError, CosmosOptions, Database, RowReader};
 use crate::model::finding::Finding;
-use crate::model::{ConnectorIdentity, ErrorClass, MappingOptions, RelationId};
+use crate::model::{ConnectorIdentity, ErrorClass, RelationId};
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::numbered::NumberedRow;
 use crate::source::poll::{

@@ -7,18 +7,6 @@ use super::{CosmosOptions, is_synthetic_column};
 use crate::model::PropertyPath;
 use crate::source::poll::Mapped;
 
-/// The result of comparing the configured property names with sample documents. Names are
-/// case-sensitive, and a query with a wrong name silently returns no results.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum SpellingCheck {
-    /// At least one event has all configured properties.
-    Fits,
-    /// No event was found.
-    NoEvent,
-    /// The documents use different names.
-    Differs(Vec<NameMismatch>),
-}
-
 /// A mismatch in a property name, or in a value that identifies events or their state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NameMismatch {

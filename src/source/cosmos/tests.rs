@@ -64,8 +64,11 @@ async fn queries_match_the_snapshot() {
 
     out.run("read", read(&database)).await;
     for selection in [DeadSelection::All, DeadSelection::Ids(vec!["7".to_owned()])] {
-        out.run("discard", database.discard(&selection, "old"))
-            .await;
+        out.run(
+            "discard",
+            database.discard_dead(None, &selection, "old", None),
+        )
+        .await;
     }
     out.add("stranded", &database.outbox().mapping().stranded_sql());
     out.assert_matches("cosmos.txt");

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::ClientOptions;
 use super::event::{EventDocument, SortKey};
 use super::key::PartitionKey;
 use super::mapping::PatchTarget;

@@ -9,6 +9,7 @@ mod findings;
 pub(crate) mod foreign_readers;
 pub(crate) mod headroom;
 mod lookahead;
+#[cfg(feature = "internals")]
 pub mod parsers;
 pub(crate) mod position;
 pub(crate) mod position_table;

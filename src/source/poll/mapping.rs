@@ -334,6 +334,7 @@ impl TableMapping {
     }
 
     /// Returns the conventional state columns that outboxd updates.
+    #[cfg(test)]
     pub fn updated_columns(&self) -> Vec<&str> {
         let mark = self.mark_column().map(|it| self.quoted_name(&it.name));
         [mark, self.attempts(), self.error()]
@@ -353,12 +354,6 @@ impl TableMapping {
     /// Returns whether the age of a pending row can be determined.
     pub fn has_creation_time(&self) -> bool {
         self.created.is_some()
-    }
-
-    /// Returns a condition that is true as long as row numbers still identify the same rows as when
-    /// the table was inspected. It is empty if the database cannot provide one.
-    pub fn numbering(&self) -> &str {
-        &self.numbering
     }
 
     /// Returns whether a row's delivery time, or at least its creation time, is recorded.

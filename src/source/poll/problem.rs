@@ -50,6 +50,7 @@ impl MappingProblem {
     }
 
     /// Returns the problems with columns, which are the only ones without mapping options.
+    #[cfg(feature = "internals")]
     pub(crate) fn of_columns(problems: Vec<Self>) -> Vec<QueueProblem> {
         let problems = problems.into_iter().filter_map(|problem| match problem {
             Self::Columns(problem) => Some(problem),

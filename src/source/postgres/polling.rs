@@ -19,7 +19,7 @@ use super::queue::{LeaseTable, MatchedTables, open_transactions, polling_peers, 
 use super::settings::TEXT_FORMAT;
 use super::{Backend, Database, HeartbeatServer, Password, RowReader, SourceError, SourceOptions};
 use crate::model::finding::{Finding, Severity};
-use crate::model::{ConnectorIdentity, ErrorClass, MappingOptions, RelationId, TableName, advice};
+use crate::model::{ConnectorIdentity, ErrorClass, RelationId, TableName, advice};
 use crate::source::advisory::{Advisory, advise};
 use crate::source::poll::findings::{check_next_rows, still_pending, unmatched_entries};
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};

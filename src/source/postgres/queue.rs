@@ -51,7 +51,6 @@ mod validation;
 
 pub(super) use assignment::AdvisoryLocks;
 pub(super) use catalog_version::MatchedTables;
-pub(crate) use columns::column_properties;
 pub(super) use columns::{map_table, read_defaults};
 pub(super) use lease::Lease;
 pub(crate) use lease_table::LeaseTable;
@@ -59,4 +58,3 @@ pub(super) use open_transactions::open_transactions;
 pub(crate) use peers::polling_peers;
 pub(crate) use row_status::unlock_rows;
 pub use schema_plan::PlannedQueue;
-pub(crate) use schema_plan::plan_schema;

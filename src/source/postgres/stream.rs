@@ -40,7 +40,6 @@ use crate::model::{ConfirmedLsn, ConnectorIdentity, Lsn, PublicationName, SlotNa
 pub struct ReplicationStream {
     io: Box<dyn Duplex>,
     buffer: Option<ReceiveBuffer>,
-    is_local: bool,
     outbound: BytesMut,
     server: String,
     /// The walsender's process id.
@@ -119,25 +118,7 @@ impl ReplicationStream {
         matches!(error, SourceError::Server { doing, .. } if *doing == READ_OPERATION)
     }
 
-    /// Opens a connection and starts streaming from the slot's confirmed position (rule R4: `0/0`
-    /// lets the server choose it).
-    ///
-    /// `server` must be the server on which the slot was prepared; see [`super::Database::server`].
-    /// `wal_sender_timeout` overrides a server setting of 0, which would prevent the server from
-    /// detecting a lost client.
-    ///
-    /// # Errors
-    /// Fails if the connection fails or the server rejects the request, for example with a
-    /// retryable error because another process is using the slot.
-    pub async fn start(
-        options: &SourceOptions,
-        server: &Server,
-        wal_sender_timeout: Option<Duration>,
-    ) -> Result<(Self, Inbound, SystemIdentity), SourceError> {
-        Self::start_as(None, options, server, wal_sender_timeout).await
-    }
-
-    /// Like [`Self::start`], and shows other instances which connector reads the slot.
+    /// Starts streaming from the slot, and shows other instances which connector reads the slot.
     pub(crate) async fn start_as(
         connector: Option<&ConnectorIdentity>,
         options: &SourceOptions,
@@ -181,12 +162,8 @@ impl ReplicationStream {
             .into_copy_both("starting the replication stream", &command)
             .await?;
 
-        let addresses = io
-            .tcp()
-            .and_then(|socket| socket.peer_addr().ok().zip(socket.local_addr().ok()));
         let stream = Self {
             buffer: io.tcp().and_then(ReceiveBuffer::new),
-            is_local: addresses.is_some_and(|(peer, local)| peer.ip() == local.ip()),
             io,
             outbound: BytesMut::new(),
             server,
@@ -203,7 +180,6 @@ impl ReplicationStream {
         Self {
             io: Box::new(io),
             buffer: None,
-            is_local: false,
             outbound: BytesMut::new(),
             server: "a simulated server".to_owned(),
             backend_pid: pid,
@@ -215,11 +191,6 @@ impl ReplicationStream {
     /// Returns the walsender's process id.
     pub const fn backend_pid(&self) -> i32 {
         self.backend_pid
-    }
-
-    /// Returns whether the server is on this host.
-    pub const fn is_local(&self) -> bool {
-        self.is_local
     }
 
     /// Returns the socket's receive buffer, if the system allows control over it.

@@ -36,7 +36,7 @@ mod takeover;
 mod tests;
 mod window;
 
-pub use position::{LogPosition, ParseLogPositionError};
+pub use position::LogPosition;
 pub use position_table::StoredPosition;
 pub(crate) use resume_point::ResumePoint;
 pub(crate) use session::ChangeTableSession;
@@ -47,7 +47,7 @@ use tiberius::ToSql;
 use self::commit_time::EntryTime;
 use super::queue::{TableUses, describe_change_table};
 use super::{Session, SqlServerError, SqlServerOptions, quoted, row_to_text, select_expression};
-use crate::model::{CaptureView, Column, Relation, RelationId, SentTimes, TableName};
+use crate::model::{CaptureView, Column, RelationId, SentTimes, TableName};
 use crate::source::table::{OrderedBatch, OutboxFacts, StoredRow};
 
 /// A connection for reading the change tables of a database.
@@ -317,31 +317,8 @@ impl ChangeLog {
         Ok(progress.filter(|progress| !progress.position.is_none()))
     }
 
-    /// Returns the next inserted rows in transaction log order, starting after `after` and ending
-    /// at the commit `until`. The limit can be exceeded slightly, because rows with the same
-    /// position are returned together.
-    ///
-    /// # Errors
-    /// Fails if the server rejects the query or the connection is lost.
-    pub async fn read_inserts(
-        &self,
-        instance: &CaptureInstance,
-        relation: &Relation,
-        after: ChangePosition,
-        until: LogPosition,
-        limit: usize,
-    ) -> Result<Vec<CapturedInsert>, SqlServerError> {
-        let selection = ChangeSelection {
-            columns: relation.columns.iter().map(Some).collect(),
-            has_updates: false,
-        };
-        let batch = self.read_batch(instance, &selection, after, until, limit, usize::MAX);
-        let (changes, _) = batch.await?;
-        Ok(changes.into_iter().map(|change| change.insert).collect())
-    }
-
-    /// Like [`Self::read_inserts`], but ends with the position that reaches `max_bytes`, and reads
-    /// what is selected. Also returns whether more changes may follow.
+    /// Reads the selected changes after a position, in order, up to the position that reaches
+    /// `max_bytes`. Also returns whether more changes may follow.
     async fn read_batch(
         &self,
         instance: &CaptureInstance,

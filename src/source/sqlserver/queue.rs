@@ -58,10 +58,11 @@ use access_path::RefusedSeeks;
 use assignment::Registrations;
 use liveness::Liveness;
 
-pub use catalog::{Locking, OutboxTables, ServerState};
+pub use catalog::{Locking, ServerState};
 pub(super) use columns::describe_change_table;
 pub use dialect::{bracketed, delivered, literal, quoted};
-pub use indexes::pending_index_sql;
+#[cfg(test)]
+use indexes::pending_index_sql;
 pub(super) use inspect::{TableDetails, grant_definitions};
 pub(crate) use restrictions::TableUse;
 pub(super) use restrictions::{Restrictions, check_policy_visibility};

@@ -226,6 +226,7 @@ impl EventStream {
 }
 
 /// Passes the events in a connection's bytes to `visit`, as if they arrived in pieces.
+#[cfg(any(test, feature = "internals"))]
 pub(super) fn decode_recording(
     bytes: &[u8],
     piece: usize,

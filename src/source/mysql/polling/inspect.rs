@@ -11,7 +11,7 @@ use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
 use crate::source::mysql::queue::{Database, Layout, list_outboxes, show_create};
 use crate::source::poll::findings::unmatched_entries;
-use crate::source::poll::interface::{EventPlanner, Inspection, PollSource};
+use crate::source::poll::interface::{EventPlanner, Inspection};
 use crate::source::poll::{
     ColumnProperties, EventColumns, MappingProblem, Polling, QueueOptions, TableMapping,
     state_columns,

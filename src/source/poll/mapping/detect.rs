@@ -132,6 +132,7 @@ impl TableMapping {
     }
 
     /// Builds the mapping of a table of numbered rows without any SQL options.
+    #[cfg(feature = "internals")]
     pub(crate) fn detect(
         table: &Table,
         properties: &ColumnProperties,
@@ -146,7 +147,7 @@ impl TableMapping {
         let mapping = Self::resolve(table, &properties, key, options, &MappingOptions::default());
         let mut mapping = mapping.map_err(MappingProblem::of_columns)?;
 
-        // The released API, which this serves, has no checklist that would evaluate the default.
+        // The tests that this serves have no checklist that would evaluate the default.
         let mark = mapping.processed_column().map(str::to_owned);
         if let Some(mark) = mark.filter(|mark| properties.with_default.contains(mark)) {
             mapping.set_default_row(DefaultRow::LooksDelivered(mark));

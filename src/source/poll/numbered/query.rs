@@ -34,6 +34,7 @@ impl QueuedRow {
     }
 
     /// Returns the row's values.
+    #[cfg(feature = "internals")]
     pub fn row(&self) -> &StoredRow {
         &self.row
     }

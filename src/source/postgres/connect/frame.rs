@@ -126,6 +126,7 @@ impl Inbound {
 }
 
 /// Additional buffer access for the fuzz targets (`tests/fuzz`).
+#[cfg(feature = "internals")]
 impl Inbound {
     /// Creates a buffer that contains `bytes`.
     pub fn holding(bytes: &[u8]) -> Self {

@@ -155,18 +155,6 @@ impl Share {
         Ok(share)
     }
 
-    /// Acquires unowned parts, up to this instance's fair share. Returns the number of excess parts
-    /// that this instance holds, which the caller must [release](Self::unlock_parts).
-    ///
-    /// # Errors
-    /// Fails if the query fails.
-    pub async fn take(&mut self, database: &Database) -> Result<usize, SourceError> {
-        let surplus = AdvisoryLocks(database)
-            .lock_parts(&mut [self], false)
-            .await?;
-        Ok(surplus.iter().sum())
-    }
-
     /// Releases `count` parts. This session must have no rows in flight.
     ///
     /// # Errors

@@ -3,8 +3,6 @@
 use postgres_protocol::escape::escape_literal;
 
 use super::targets::{Targets, WAIT_FOR_LOCKS};
-use crate::source::poll::findings::ineffective_mark;
-use crate::source::poll::numbered::NumberedRow;
 use crate::source::poll::{Rejection, RowHandle, TableMapping, Transition};
 use crate::source::postgres::{Database, SourceError};
 
@@ -51,17 +49,6 @@ impl TableMapping {
         let targets = self.targets(rows).without_waiting(rows.len());
         let moved = self.mark_targets(database, &targets).await?;
         Ok(moved.map(|moved| count + moved))
-    }
-
-    /// Like [`Self::mark_delivered`], for numbered rows. It waits for their locks.
-    pub(crate) async fn mark(
-        &self,
-        database: &Database,
-        rows: &mut [NumberedRow],
-    ) -> Result<u64, SourceError> {
-        let targets = self.targets_by_number(rows);
-        let count = self.mark_targets(database, &targets).await?;
-        count.ok_or_else(|| SourceError::Unusable(ineffective_mark(self).to_string()))
     }
 
     /// Marks the rows. If one stays pending, the transaction is rolled back, so that the same
@@ -145,20 +132,6 @@ impl TableMapping {
         rejection: Rejection<'_>,
     ) -> Result<Option<i32>, SourceError> {
         let targets = self.targets(std::slice::from_ref(row)).without_waiting(1);
-        self.reject_target(database, &targets, rejection).await
-    }
-
-    /// Like [`Self::reject`], for a numbered row whose table counts its rejections.
-    pub(crate) async fn record_rejection(
-        &self,
-        database: &Database,
-        row: NumberedRow,
-        reason: &str,
-    ) -> Result<Option<i32>, SourceError> {
-        let (targets, rejection) = (
-            self.targets_by_number(&mut [row]),
-            Rejection { reason, count: 1 },
-        );
         self.reject_target(database, &targets, rejection).await
     }
 

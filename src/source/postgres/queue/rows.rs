@@ -13,27 +13,6 @@ use crate::source::table::StoredRow;
 pub(super) const READ_OPERATION: &str = "reading the outbox table's rows";
 
 impl TableMapping {
-    /// Reads the next batch of numbered rows.
-    ///
-    /// # Errors
-    /// Fails if the server reports an error or the connection is lost.
-    pub async fn take(
-        &self,
-        database: &Database,
-        share: &Share,
-        request: RowQuery<'_>,
-    ) -> Result<QueryResult, SourceError> {
-        // Any number of bytes may precede the first row that is new to the caller.
-        let limit = ByteLimit::Total {
-            max_bytes: usize::MAX,
-            known_rows: Vec::new(),
-        };
-        let (result, _) = self
-            .read_batch(database, share, request, None, limit)
-            .await?;
-        Ok(result)
-    }
-
     /// Reads the numbered rows that follow the cursor.
     pub(in crate::source::postgres) async fn read_numbered(
         &self,

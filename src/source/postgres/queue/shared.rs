@@ -147,6 +147,7 @@ impl TableMapping {
     ///
     /// # Errors
     /// Fails if the server reports an error or the connection is lost.
+    #[cfg(test)]
     pub async fn discard(
         &self,
         database: &Database,

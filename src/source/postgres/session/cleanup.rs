@@ -3,7 +3,7 @@
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::rows::{composite, one_of_condition};
-use crate::model::{Column, TypeOid};
+use crate::model::Column;
 use crate::source::postgres::settings::TEXT_FORMAT;
 use crate::source::postgres::{Database, OutboxFacts, SourceError, StoredRow};
 
@@ -242,15 +242,4 @@ fn row_version(id: &Column) -> String {
         "pg_catalog.concat_ws(' ', ctid, tableoid, xmin, {})",
         composite::value_sql(&id.name)
     )
-}
-
-/// Returns whether the column type can store globally unique ids (UUIDs, as opposed to numbers).
-pub fn can_store_uuid(id: &Column) -> bool {
-    let types = [
-        TypeOid::UUID,
-        TypeOid::TEXT,
-        TypeOid::VARCHAR,
-        TypeOid::BPCHAR,
-    ];
-    types.contains(&id.type_oid)
 }

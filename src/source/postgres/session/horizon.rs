@@ -1,12 +1,9 @@
 //! Queries for the server's transaction horizon and recently written rows.
 
-use postgres_protocol::escape::escape_identifier;
-
 use crate::model::{Lsn, SlotName};
 use crate::source::postgres::age::age_sql;
 use crate::source::postgres::stream::pgoutput::Xid;
-use crate::source::postgres::stream::session_settings;
-use crate::source::postgres::{Database, OutboxFacts, SourceError, SourceOptions};
+use crate::source::postgres::{Database, SourceError, SourceOptions};
 
 /// The server's transaction horizon, WAL position and publication state at one point in time.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -96,57 +93,6 @@ impl Database {
             changed_since_mark: row.get(3),
             changed_since_slot: row.get(4),
         })
-    }
-
-    /// Calls the callback for each row written by transaction `since` or later, passing its id
-    /// (in the stream's format) and transaction id. Stops at the row limit, and returns whether all
-    /// rows were reported.
-    ///
-    /// # Errors
-    /// Fails if the role cannot read the table or some of its rows.
-    pub async fn written_since(
-        &self,
-        outbox: &OutboxFacts,
-        id_column: &str,
-        since: Xid,
-        max_rows: usize,
-        on_row: &mut (dyn FnMut(&str, Xid) + Send),
-    ) -> Result<bool, SourceError> {
-        const OPERATION: &str = "looking for events that were not sent";
-        const FETCH_ROWS: usize = 10_000;
-        let only_keyword = match outbox.table.partitioned {
-            true => "",
-            false => "ONLY ",
-        };
-        let begin = format!(
-            "{} SET row_security = off; BEGIN READ ONLY;
-             DECLARE outboxd_written NO SCROLL CURSOR FOR SELECT {}, xmin FROM {only_keyword}{} WHERE {}",
-            session_settings(0, None),
-            escape_identifier(id_column),
-            outbox.table.quoted(),
-            since.written_since_condition()
-        );
-        self.execute(OPERATION, &begin).await?;
-        let fetch = format!("FETCH {FETCH_ROWS} FROM outboxd_written");
-        let mut reported_rows = 0;
-        let is_complete = loop {
-            let rows = self.query_text_rows(OPERATION, &fetch).await?;
-            for row in &rows {
-                let xid = row.get(1).and_then(|text| text.parse().ok());
-                if let (Some(id), Some(xid)) = (row.get(0), xid) {
-                    on_row(id, Xid(xid));
-                }
-            }
-            reported_rows += rows.len();
-            if rows.len() < FETCH_ROWS {
-                break true;
-            }
-            if reported_rows >= max_rows {
-                break false;
-            }
-        };
-        self.execute(OPERATION, "COMMIT").await?;
-        Ok(is_complete)
     }
 }
 

@@ -3,8 +3,7 @@
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use crate::model::Operations;
-use crate::source::postgres::session::inspect::{StreamFacts, slot_mark};
-use crate::source::postgres::session::slot_record::{NO_RECORD, rewrite_record_sql};
+use crate::source::postgres::session::inspect::slot_mark;
 use crate::source::postgres::{Database, PublicationAutocreate, SourceError, SourceOptions};
 use crate::source::table::OutboxFacts;
 
@@ -135,44 +134,6 @@ pub async fn add_to_publication(
 ) -> Result<(), SourceError> {
     let sql = publication_addition(options, tables);
     execute_publication_change(database, options, "altering the publication", &sql).await
-}
-
-/// [Marks](remember_slot) a slot created by another tool, such as Debezium, if it is not marked
-/// yet. The marker also asserts that the publication predates the slot, so it is written only after
-/// this has been confirmed.
-///
-/// # Errors
-/// See [`remember_slot`].
-pub async fn remember_external_slot(
-    database: &Database,
-    options: &SourceOptions,
-    stream: &StreamFacts,
-) -> Result<(), SourceError> {
-    match &stream.publication {
-        Some(publication)
-            if publication.may_alter
-                && publication.older_than_slot == Some(true)
-                && !publication.marks(&options.slot) =>
-        {
-            remember_slot(database, options).await
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Records the slot's name in the publication's comment, if the role owns the publication.
-///
-/// # Errors
-/// Fails only if the session is lost, or on another temporary error.
-pub async fn remember_slot(
-    database: &Database,
-    options: &SourceOptions,
-) -> Result<(), SourceError> {
-    const OPERATION: &str = "recording the slot in the publication's comment";
-    // An earlier slot's position record does not apply to this slot.
-    let clear_record = rewrite_record_sql(options, NO_RECORD);
-    let sql = format!("{} {clear_record}", slot_marking(options));
-    ignore_deferrable_error(execute_publication_change(database, options, OPERATION, &sql).await)
 }
 
 /// Ignores an update of the state that its store has refused for whatever reason, such as a ban on DDL,

@@ -311,10 +311,6 @@ impl RowReader {
             Series::Held | Series::RolledBack => Ok(()),
         }
     }
-
-    pub(super) fn into_session(self) -> Database {
-        self.session
-    }
 }
 
 fn select_sql<'c>(

@@ -112,16 +112,6 @@ impl Database {
         )))
     }
 
-    /// Creates the slot and returns its start position. Waits for open transactions to finish.
-    ///
-    /// # Errors
-    /// Fails if the role lacks the privilege or no slot is free, or with a retryable error if
-    /// another session created the slot first.
-    pub async fn create_slot(&self, options: &SourceOptions) -> Result<Lsn, SourceError> {
-        self.create_named_slot(&options.slot, options.failover)
-            .await
-    }
-
     /// Implements [`Self::create_slot`] with only the two options that it needs.
     pub(crate) async fn create_named_slot(
         &self,

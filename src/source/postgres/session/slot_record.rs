@@ -2,14 +2,9 @@
 
 use std::time::Duration;
 
-use postgres_protocol::escape::escape_literal;
-
 use crate::model::{Lsn, SlotName};
 use crate::source::postgres::age::age_sql;
 use crate::source::postgres::session::inspect::slot_mark;
-use crate::source::postgres::session::publication::{
-    execute_publication_change, ignore_deferrable_error, publication_lock_sql, wrap_in_do_block,
-};
 use crate::source::postgres::stream::pgoutput::Xid;
 use crate::source::postgres::{Database, PublicationFacts, SourceError, SourceOptions};
 
@@ -163,106 +158,6 @@ impl Database {
             .await?;
         Ok(row.get(0))
     }
-}
-
-/// Clears the slot's position record after the slot was moved deliberately.
-///
-/// # Errors
-/// See [`record_slot`].
-pub async fn forget_slot_record(
-    database: &Database,
-    options: &SourceOptions,
-) -> Result<(), SourceError> {
-    const OPERATION: &str = "removing the slot's position from the publication's comment";
-    ignore_deferrable_error(
-        execute_publication_change(
-            database,
-            options,
-            OPERATION,
-            &rewrite_record_sql(options, NO_RECORD),
-        )
-        .await,
-    )
-}
-
-/// Records the slot's position, replacing the previous record.
-///
-/// At shutdown, the last argument is the process id of the stream's walsender. The record is then
-/// written only if no other consumer is using the slot or has advanced it. Nothing is written if
-/// the server refuses the change, or the publication lock times out.
-///
-/// # Errors
-/// Fails on any other temporary error.
-pub async fn record_slot(
-    database: &Database,
-    options: &SourceOptions,
-    recorded_position: RecordedPosition,
-    final_walsender: Option<i32>,
-) -> Result<(), SourceError> {
-    let (position, xid) = (
-        recorded_position.position,
-        recorded_position.oldest_running.0,
-    );
-    let (key, condition) = match final_walsender {
-        Some(walsender_pid) => (
-            "left",
-            // The server may not have detected yet that the walsender's client has disconnected.
-            format!(
-                "AND coalesce(s.active_pid, {walsender_pid}) = {walsender_pid} AND s.confirmed_flush_lsn <= '{position}'"
-            ),
-        ),
-        None => ("at", String::new()),
-    };
-    let marker = slot_mark(&options.slot);
-    let slot = escape_literal(options.slot.as_str());
-    // If the WAL ends at this position, every completed transaction ended at or before it.
-    let record = format!(
-        "(SELECT format('; {marker} {key}={position} xid=%s read=%s system=%s since=%s',
-            CASE WHEN pg_catalog.pg_current_wal_insert_lsn() <= '{position}'
-                 THEN (pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::text::bigint & 4294967295)::text
-                 ELSE '{xid}' END, read, system, since)
-          FROM pg_catalog.pg_replication_slots s, (SELECT {reads}) AS reads
-          WHERE s.slot_name = {slot} AND NOT s.temporary {condition})",
-        reads = slot_reads_sql(&slot),
-    );
-    const OPERATION: &str = "recording the slot's position in the publication's comment";
-    ignore_deferrable_error(
-        execute_publication_change(
-            database,
-            options,
-            OPERATION,
-            &rewrite_record_sql(options, &record),
-        )
-        .await,
-    )
-}
-
-/// The query that makes [`rewrite_record_sql`] clear the record.
-pub(super) const NO_RECORD: &str = "(SELECT '')";
-
-/// Returns the statements that replace the position record in the publication's comment with the
-/// result of the query `record`. Nothing changes if there is no marker or the query returns no row.
-/// Otherwise the marker is rewritten too, which resets its age.
-pub(super) fn rewrite_record_sql(options: &SourceOptions, record: &str) -> String {
-    let marker = slot_mark(&options.slot);
-    let statement = wrap_in_do_block(&format!(
-        "DECLARE noting text;
-BEGIN
-  PERFORM {lock};
-  FOR noting IN
-    SELECT format('COMMENT ON PUBLICATION %I IS %L', pubname, kept || record)
-    FROM pg_catalog.pg_publication, pg_catalog.obj_description(oid, 'pg_publication') AS comment,
-         pg_catalog.regexp_replace(comment, '; {marker} [^;\\n]*', '', 'g') AS kept,
-         {record} AS written(record)
-    WHERE pubname = {publication}
-      AND '{marker}' = ANY (SELECT btrim(part) FROM regexp_split_to_table(comment, '[;\\n]') AS part)
-  LOOP EXECUTE noting; END LOOP;
-END",
-        lock = publication_lock_sql(options),
-        publication = escape_literal(options.publication.as_str()),
-    ));
-    // No event depends on this write, and a synchronous commit could be blocked by a standby.
-    format!("SET LOCAL synchronous_commit = local; {statement}")
 }
 
 #[cfg(test)]

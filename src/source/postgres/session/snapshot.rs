@@ -123,20 +123,6 @@ impl Snapshot {
         self.consistent_point
     }
 
-    /// Returns the reader for the snapshot's rows.
-    pub fn rows(&self) -> &RowReader {
-        &self.rows
-    }
-
-    /// Ends the read transaction, and returns the temporary slot and the session.
-    ///
-    /// # Errors
-    /// Fails if the connection is lost.
-    pub async fn finish(self) -> Result<(TemporarySlot, Database), SourceError> {
-        self.rows.end().await?;
-        Ok((self.slot, self.rows.into_session()))
-    }
-
     /// Moves the position to a lasting slot, and returns the reader for the rows. The temporary slot
     /// is dropped, so that a first start never needs more than two slots.
     pub(crate) async fn hold_in(mut self, slot: &SlotName) -> Result<RowReader, SourceError> {
@@ -159,16 +145,6 @@ impl TemporarySlot {
     pub async fn keep_as(&self, slot: &SlotName, session: &Database) -> Result<(), SourceError> {
         let sql = copy_slot_sql(&self.name, slot.as_str(), false);
         session.execute("creating the replication slot", &sql).await
-    }
-
-    /// Enables failover for the permanent slot, because copying does not set that option
-    /// (PostgreSQL documentation, `pg_copy_logical_replication_slot`). Does nothing before
-    /// PostgreSQL 17.
-    ///
-    /// # Errors
-    /// Fails if the server reports an error or the connection is lost.
-    pub async fn enable_failover(&mut self, slot: &SlotName) -> Result<(), SourceError> {
-        self.session.enable_failover(slot).await
     }
 }
 

@@ -51,7 +51,6 @@ async fn statements_match_the_snapshot() {
     out.run("claim", database.claim_slot(slot)).await;
     out.run("publish", create_publication(&database, options, outboxes))
         .await;
-    out.run("create", database.create_slot(options)).await;
     out.run("copy", database.copy_slot(&slot.holding(), slot))
         .await;
     out.run("with data", database.outboxes_with_data(outboxes))

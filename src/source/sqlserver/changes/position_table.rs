@@ -154,24 +154,6 @@ impl ChangeLog {
         self.session.query(STORING, &sql, &values).await.map(drop)
     }
 
-    /// Records that all changes up to `position` have been delivered.
-    ///
-    /// # Errors
-    /// Fails if the server rejects the statement or another process has changed the position.
-    pub async fn store(
-        &self,
-        position_table: &TableName,
-        connector: &str,
-        previous: LogPosition,
-        position: LogPosition,
-    ) -> Result<(), SqlServerError> {
-        let sql = update_sql(position_table);
-        let (previous, position) = (previous.literal(), position.literal());
-        let values: [&dyn tiberius::ToSql; 3] = [&connector, &previous, &position];
-        self.update_position(position_table, connector, &sql, &values)
-            .await
-    }
-
     /// Runs a batch that contains [`update_sql`], and fails if that has found no row.
     pub(super) async fn update_position(
         &self,

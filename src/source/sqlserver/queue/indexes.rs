@@ -9,7 +9,9 @@ use super::catalog::{is_true, query_catalog, text};
 use super::columns::CatalogColumn;
 use super::dialect::{bracketed, quoted};
 use crate::model::{DatabaseKind, MappingOptions, Predicate, TableName};
-use crate::source::poll::{Keep, ProcessedKind, TableMapping};
+#[cfg(test)]
+use crate::source::poll::ProcessedKind;
+use crate::source::poll::{Keep, TableMapping};
 use crate::source::sql::SqlDatabase;
 use crate::source::sqlserver::SqlServerError;
 
@@ -83,6 +85,7 @@ pub(super) fn filtered_identity_key(
 /// Returns the statement that creates an index on pending rows, or `None` if the table has no
 /// processed column or delivered rows are deleted. A filtered index includes the filter column,
 /// because the optimiser may otherwise ignore the index.
+#[cfg(test)]
 pub fn pending_index_sql(mapping: &TableMapping) -> Option<String> {
     let processed = mapping.mark_column()?;
     let (builder, column) = (Database::sql(mapping), bracketed(&processed.name));

@@ -73,6 +73,7 @@ impl Database {
     ///
     /// # Errors
     /// Fails if the catalog cannot be read. The inner error lists the table's problems.
+    #[cfg(feature = "internals")]
     pub async fn queue(
         &self,
         outbox: &OutboxFacts,
@@ -137,15 +138,6 @@ impl Database {
             defaults.push((column.name().to_owned(), default));
         }
         Ok(defaults)
-    }
-
-    /// Returns the user's privileges on a polled table, whether the table has an index on pending
-    /// rows, and how its rows are numbered.
-    ///
-    /// # Errors
-    /// Fails if the catalog cannot be read.
-    pub async fn queue_facts(&self, mapping: &TableMapping) -> Result<QueueFacts, SqlServerError> {
-        Ok(self.report_table(mapping).await?.facts)
     }
 
     pub(in crate::source::sqlserver) async fn report_table(

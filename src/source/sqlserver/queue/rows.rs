@@ -18,6 +18,7 @@ impl Database {
     ///
     /// # Errors
     /// Fails if the server rejects the statement or the connection is lost.
+    #[cfg(feature = "internals")]
     pub async fn take(
         &self,
         mapping: &TableMapping,
@@ -27,7 +28,7 @@ impl Database {
         self.read_batch(mapping, assignment, request, None).await
     }
 
-    /// Like [`Self::take`], within the byte limit of the request for which the query was planned.
+    /// Reads the next rows, within the byte limit of the request for which the query was planned.
     pub(super) async fn read_batch(
         &self,
         mapping: &TableMapping,

@@ -170,6 +170,7 @@ impl Database {
     ///
     /// # Errors
     /// Fails if the server rejects the statement or the connection is lost.
+    #[cfg(any(test, feature = "internals"))]
     pub async fn discard(
         &self,
         mapping: &TableMapping,
