@@ -110,9 +110,14 @@ impl Provider {
             Self::ClientCredentials(client) => client.fetch(authorities),
             Self::Command(command) => command.fetch(),
             Self::File(path) => {
-                let text = std::fs::read_to_string(path).map_err(|error| TokenError::Missing {
+                let bytes = std::fs::read(path).map_err(|error| TokenError::Missing {
                     what: format!("could not read file {} ({})", path.display(), error.kind()),
                 })?;
+                let (text, _, has_invalid_byte) = encoding_rs::UTF_8.decode(&bytes);
+                if has_invalid_byte {
+                    let what = format!("file {} is not valid UTF-8", path.display());
+                    return Err(TokenError::Missing { what });
+                }
                 response::parse_text(&text, Self::DEFAULT_LIFETIME).ok_or_else(|| {
                     TokenError::Missing {
                         what: format!("no token found in file {}", path.display()),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 pub(super) mod file;
 
-use super::text::read_text;
+use super::text::{ENCODING_FIX, INVALID_UTF8, read_text};
 use file::LineError;
 
 /// The process's environment variables at startup, optionally overridden by env files.
@@ -32,6 +32,9 @@ pub enum EnvFileError {
         /// The underlying I/O error.
         source: std::io::Error,
     },
+    /// A name or a value has a byte that could not be decoded.
+    #[error("{}:{line}: {}; {}", .file.display(), INVALID_UTF8, ENCODING_FIX)]
+    InvalidByte { file: PathBuf, line: usize },
     /// The file has a syntax error.
     #[error("{}:{}: {reason}. An env file must contain one NAME=value assignment per line", .file.display(), .reason.line())]
     Malformed {
@@ -72,9 +75,12 @@ impl Environment {
             file: file(),
             source,
         })?;
-        let lines = file::parse(&text).map_err(|error| EnvFileError::Malformed {
-            file: file(),
-            reason: error.into(),
+        let lines = file::parse(&text).map_err(|error| match error {
+            LineError::InvalidByte { line } => EnvFileError::InvalidByte { file: file(), line },
+            _ => EnvFileError::Malformed {
+                file: file(),
+                reason: error.into(),
+            },
         })?;
         let name: Arc<str> = path.to_string_lossy().into();
         for line in lines {

@@ -20,9 +20,9 @@ mod readers;
 mod script;
 mod server;
 mod shell;
-mod size;
 mod text;
 mod unsupported;
+mod validation;
 mod variables;
 mod worker;
 mod yaml;
@@ -213,10 +213,9 @@ pub(super) fn worker_variables(environment: &Environment, report: &mut ConfigRep
 /// returns the offending line number, where 0 refers to the whole file.
 #[doc(hidden)] // public only for tests/fuzz
 pub fn parse_keys(bytes: Vec<u8>) -> Result<Vec<(String, usize)>, usize> {
-    let text = text::from_bytes(bytes).map_err(|error| error.line)?;
+    let text = text::from_bytes(&bytes).map_err(|error| error.line)?;
     let document = parse_document(&CandidateFile {
-        text: &text.content,
-        first_non_utf8_line: text.first_non_utf8_line,
+        text: &text,
         path: Path::new("-"),
         environment: &Environment::default(),
     });
@@ -232,5 +231,5 @@ pub fn parse_keys(bytes: Vec<u8>) -> Result<Vec<(String, usize)>, usize> {
 
 /// Returns whether the file is a text file that mentions a PostgreSQL connector.
 pub fn mentions_connector(path: &Path) -> bool {
-    text::read_file(path).is_ok_and(|text| text.content.contains("PostgresConnector"))
+    text::read_file(path).is_ok_and(|text| text.contains("PostgresConnector"))
 }

@@ -8,6 +8,7 @@ mod containers;
 mod cosmos;
 mod cosmos_client;
 mod drop_in;
+mod encodings;
 mod exactly_once;
 mod explanations;
 mod findings;

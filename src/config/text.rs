@@ -1,26 +1,34 @@
-//! Decodes file contents in the encodings that common editors and shells produce.
+//! Decodes the user's files, and finds the characters in them that were not meant.
 
 use std::io::ErrorKind;
 use std::path::Path;
 
-use encoding_rs::{UTF_16BE, UTF_16LE};
-
 use super::limits::{self, check_lines};
 
-/// The decoded contents of a file.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct DecodedText {
-    pub(super) content: String,
-    /// The first line that is not valid UTF-8. If set, the whole file was decoded as ISO-8859-1,
-    /// which only Java `.properties` files use.
-    pub(super) first_non_utf8_line: Option<usize>,
+pub(super) const INVALID_UTF8: &str =
+    "this line is not valid UTF-8; the file may use an encoding such as Windows-1252";
+pub(super) const ENCODING_FIX: &str = "save the file as UTF-8";
+
+/// Decodes UTF-8, or the UTF-16 that a byte order mark announces. Returns `None` if the text has a
+/// zero character, as binary data and UTF-16 without a mark do.
+///
+/// An invalid byte becomes U+FFFD, so that it is harmless in a comment. The caller must refuse a key
+/// or value for which [`has_invalid_byte`] holds.
+pub(super) fn decode(bytes: &[u8]) -> Option<String> {
+    let (text, _, _) = encoding_rs::UTF_8.decode(bytes);
+    (!text.contains('\0')).then(|| text.into_owned())
+}
+
+/// Returns whether [`decode`], or an editor before it, has replaced a byte of this text.
+pub(super) fn has_invalid_byte(text: &str) -> bool {
+    text.contains(char::REPLACEMENT_CHARACTER)
 }
 
 /// Reads a file that accompanies a configuration, such as an env file.
 pub(super) fn read_text(path: &Path) -> std::io::Result<String> {
-    let text = decode(limits::read_file(path)?).filter(|it| it.first_non_utf8_line.is_none());
-    let invalid = || std::io::Error::new(ErrorKind::InvalidData, "the file is not UTF-8 text");
-    let text = normalise_line_endings(text.ok_or_else(invalid)?.content);
+    let text = decode(&limits::read_file(path)?)
+        .ok_or_else(|| std::io::Error::new(ErrorKind::InvalidData, "the file is not UTF-8 text"))?;
+    let text = normalise_line_endings(text);
     check_lines(&text).map_err(|limit| std::io::Error::new(ErrorKind::FileTooLarge, limit))?;
     Ok(text)
 }
@@ -62,61 +70,12 @@ pub(super) fn normalise_line_endings(text: String) -> String {
     }
 }
 
-/// Decodes UTF-8 or UTF-16, with or without a byte order mark, falling back to ISO-8859-1. Returns
-/// `None` for binary data.
-pub(super) fn decode(bytes: Vec<u8>) -> Option<DecodedText> {
-    let unicode = |content| DecodedText {
-        content,
-        first_non_utf8_line: None,
-    };
-    if let Some(content) = decode_utf16(&bytes) {
-        return content.map(unicode);
-    }
-    if bytes.contains(&0) {
-        return None;
-    }
-    let text = match String::from_utf8(bytes) {
-        Ok(mut content) => {
-            if content.starts_with('\u{feff}') {
-                content.remove(0);
-            }
-            unicode(content)
-        }
-        Err(error) => {
-            let valid_len = error.utf8_error().valid_up_to();
-            let bytes = error.into_bytes();
-            let before = bytes.get(..valid_len).unwrap_or_default();
-            let before = String::from_utf8_lossy(before).into_owned();
-            let lines = normalise_line_endings(before).matches('\n').count();
-            DecodedText {
-                content: bytes.into_iter().map(char::from).collect(),
-                first_non_utf8_line: Some(lines + 1),
-            }
-        }
-    };
-    Some(text)
-}
-
-/// Decodes UTF-16, detected by its byte order mark or by alternating zero bytes at the start, as in
-/// ASCII text. Returns `Some(None)` for invalid UTF-16.
-fn decode_utf16(bytes: &[u8]) -> Option<Option<String>> {
-    let (encoding, content) = match bytes {
-        [0xff, 0xfe, content @ ..] => (UTF_16LE, content),
-        [0xfe, 0xff, content @ ..] => (UTF_16BE, content),
-        [a, 0, b, 0, ..] if *a > 0 && *b > 0 => (UTF_16LE, bytes),
-        [0, a, 0, b, ..] if *a > 0 && *b > 0 => (UTF_16BE, bytes),
-        _ => return None,
-    };
-    let text = encoding.decode_without_bom_handling_and_without_replacement(content);
-    Some(text.filter(|text| !text.contains('\0')).map(String::from))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn all_encodings_decode_to_the_same_text() {
+    fn utf8_and_marked_utf16_decode_to_the_same_text() {
         let text = "a=ä😀\r\n";
         let little_endian: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let big_endian: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
@@ -126,26 +85,18 @@ mod tests {
             with_bom(&[0xef, 0xbb, 0xbf], text.as_bytes()),
             with_bom(&[0xff, 0xfe], &little_endian),
             with_bom(&[0xfe, 0xff], &big_endian),
-            little_endian,
-            big_endian,
         ] {
-            let decoded = decode(bytes).unwrap();
-            assert_eq!(
-                (decoded.content.as_str(), decoded.first_non_utf8_line),
-                (text, None)
-            );
+            assert_eq!(decode(&bytes).as_deref(), Some(text));
         }
+        assert_eq!(decode(&little_endian), None);
+        assert_eq!(decode(&big_endian), None);
+        assert_eq!(decode(b"\x7fELF\x02\0\0\0"), None);
     }
 
     #[test]
-    fn first_non_utf8_line_is_recorded() {
-        let decoded = decode(b"# a\nb=\xe4\n".to_vec()).unwrap();
-        assert_eq!(
-            (decoded.content.as_str(), decoded.first_non_utf8_line),
-            ("# a\nb=ä\n", Some(2))
-        );
-        for binary in [&b"\x7fELF\x02\0\0\0"[..], b"\xff\xfea", b"\xff\xfe\0\xd8"] {
-            assert_eq!(decode(binary.to_vec()), None, "{binary:?}");
+    fn invalid_bytes_can_be_found_after_decoding() {
+        for bytes in [&b"b=\xe4\n"[..], b"\xff\xfea", b"\xff\xfe\0\xd8"] {
+            assert!(has_invalid_byte(&decode(bytes).unwrap()), "{bytes:?}");
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Parser for env files (`NAME=value` lines) as used by Docker, Compose and shells.
 
+use crate::config::text::{INVALID_UTF8, has_invalid_byte};
+
 /// A syntax error in an env file. Never includes the file's content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(in crate::config) enum LineError {
@@ -7,12 +9,16 @@ pub(in crate::config) enum LineError {
     InvalidAssignment { line: usize },
     #[error("unterminated quoted value")]
     UnclosedQuote { line: usize },
+    #[error("{INVALID_UTF8}")]
+    InvalidByte { line: usize },
 }
 
 impl LineError {
     pub(in crate::config) fn line(self) -> usize {
         match self {
-            Self::InvalidAssignment { line } | Self::UnclosedQuote { line } => line,
+            Self::InvalidAssignment { line }
+            | Self::UnclosedQuote { line }
+            | Self::InvalidByte { line } => line,
         }
     }
 }
@@ -38,7 +44,7 @@ impl std::fmt::Debug for EnvLine {
 /// Parses an env file. Returns the variables in order, including duplicates; the last one wins.
 ///
 /// # Errors
-/// Fails on a malformed line or an unclosed quote.
+/// Fails on a malformed line, an unclosed quote, or an invalid byte outside a comment.
 pub(in crate::config) fn parse(text: &str) -> Result<Vec<EnvLine>, LineError> {
     let text = text.trim_start_matches('\u{feff}');
     let mut variables = Vec::new();
@@ -57,6 +63,9 @@ pub(in crate::config) fn parse(text: &str) -> Result<Vec<EnvLine>, LineError> {
             Some(("export", name)) => name.trim_start(),
             _ => name,
         };
+        if has_invalid_byte(name) {
+            return Err(LineError::InvalidByte { line: number });
+        }
         let is_name_char = |c: char| c.is_alphanumeric() || "_.-[]%\"".contains(c);
         if name.is_empty() || !name.chars().all(is_name_char) {
             return Err(LineError::InvalidAssignment { line: number });
@@ -82,6 +91,9 @@ pub(in crate::config) fn parse(text: &str) -> Result<Vec<EnvLine>, LineError> {
                 Some(quoted.text)
             }
         };
+        if value.as_deref().is_some_and(has_invalid_byte) {
+            return Err(LineError::InvalidByte { line: number });
+        }
         variables.push(EnvLine {
             name: name.to_owned(),
             value,

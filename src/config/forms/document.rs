@@ -8,12 +8,11 @@ use std::sync::Arc;
 use crate::config::dialect::Notation;
 use crate::config::environment::Environment;
 use crate::config::limits::Limit;
+use crate::config::text::{ENCODING_FIX, INVALID_UTF8};
 
 /// The text of a candidate configuration file.
 pub(super) struct CandidateFile<'a> {
     pub(super) text: &'a str,
-    /// The first line that is not valid UTF-8. If set, the whole file was decoded as ISO-8859-1.
-    pub(super) first_non_utf8_line: Option<usize>,
     /// The file path. It is only a hint, because files can be saved under any name.
     pub(super) path: &'a Path,
     /// The environment, for formats that expand variables.
@@ -209,6 +208,10 @@ impl Diagnostic {
             "this line pauses or stops the connector in Kafka Connect but has no effect on outboxd";
         let fix = "stop the outboxd process, or pause delivery with PUT /connectors/NAME/pause";
         Self::new(line, message, fix)
+    }
+
+    pub(super) fn invalid_byte(line: usize) -> Self {
+        Self::new(line, INVALID_UTF8, ENCODING_FIX)
     }
 
     pub(super) fn limit(line: usize, limit: Limit) -> Self {

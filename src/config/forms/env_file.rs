@@ -7,6 +7,7 @@ use super::document::{CandidateFile, Diagnostic, Document, DocumentValue, RawPro
 use super::variables;
 use crate::config::environment::Environment;
 use crate::config::environment::file::{self, EnvLine, LineError};
+use crate::config::text::ENCODING_FIX;
 
 /// Reads the input if it is named like an env file or all of its keys look like environment
 /// variable names.
@@ -60,6 +61,7 @@ pub(super) fn to_diagnostic(error: LineError) -> Diagnostic {
     let fix = match error {
         LineError::InvalidAssignment { .. } => "correct the line, or comment it out with #",
         LineError::UnclosedQuote { .. } => "add the closing quote",
+        LineError::InvalidByte { .. } => ENCODING_FIX,
     };
     Diagnostic::new(error.line(), error.to_string(), fix)
 }

@@ -8,7 +8,7 @@ use super::document::{
     CandidateFile, Diagnostic, Document, DocumentValue, RawProperty, WorkerCandidate,
 };
 use super::readers::parse_document;
-use super::{choice, size, text, worker};
+use super::{choice, text, validation, worker};
 use crate::config::entry::{Entries, Entry};
 use crate::config::environment::Environment;
 use crate::config::origin::{Layer, Origin};
@@ -64,12 +64,11 @@ impl File {
     ) -> Option<Document> {
         let result = text::read_file(&self.path).and_then(|text| {
             let input = CandidateFile {
-                text: &text.content,
-                first_non_utf8_line: text.first_non_utf8_line,
+                text: &text,
                 path: &self.path,
                 environment,
             };
-            parse_document(&input).and_then(size::check)
+            parse_document(&input).and_then(validation::check)
         });
         match result {
             Ok(document) => {

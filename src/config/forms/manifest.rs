@@ -78,6 +78,7 @@ fn unrendered_template(line: usize) -> Diagnostic {
 fn to_diagnostic(text: &str, error: YamlError) -> Diagnostic {
     let (line, message) = match error {
         YamlError::Limit { line, limit } => return Diagnostic::limit(line, limit),
+        YamlError::InvalidByte { line } => return Diagnostic::invalid_byte(line),
         YamlError::Syntax { line, message } => (line, message),
     };
     // The parser often notices an error only on the next line.

@@ -122,7 +122,6 @@ mod tests {
         ] {
             let document = read(&CandidateFile {
                 text,
-                first_non_utf8_line: None,
                 path: Path::new("x"),
                 environment: &Environment::default(),
             });

@@ -12,7 +12,7 @@ pub(super) fn read(input: &CandidateFile<'_>) -> Result<Document, Diagnostic> {
         let fix = "use \\\\u for a literal backslash followed by u";
         Diagnostic::new(error.line, error.to_string(), fix)
     })?;
-    let mut warnings = check_encoding(input, &properties)?;
+    let mut warnings = compare_with_connect(input, &properties);
     warnings.extend(
         properties
             .iter()
@@ -39,50 +39,26 @@ pub(super) fn read(input: &CandidateFile<'_>) -> Result<Document, Diagnostic> {
     })
 }
 
-/// Checks non-ASCII characters. Kafka Connect reads these files as ISO-8859-1, whereas Debezium
-/// Server reads them as UTF-8 (SmallRye Config's `PropertiesConfigSource`). outboxd accepts both.
-///
-/// # Errors
-/// Fails if the file contains a character that Debezium Server could not decode.
-fn check_encoding(
-    input: &CandidateFile<'_>,
-    properties: &[Property],
-) -> Result<Vec<Diagnostic>, Diagnostic> {
-    let is_server = properties.iter().any(|entry| is_server_key(&entry.key));
-    if input.text.is_ascii() || is_server && input.first_non_utf8_line.is_none() {
-        return Ok(Vec::new());
+/// Warns of each property that Kafka Connect reads differently, because it decodes these files as
+/// ISO-8859-1. Debezium Server reads UTF-8 (SmallRye Config's `PropertiesConfigSource`).
+fn compare_with_connect(input: &CandidateFile<'_>, properties: &[Property]) -> Vec<Diagnostic> {
+    if input.text.is_ascii() || properties.iter().any(|entry| is_server_key(&entry.key)) {
+        return Vec::new();
     }
-    if is_server {
-        let is_non_ascii = |entry: &&Property| !entry.key.is_ascii() || !entry.value.is_ascii();
-        let message = "this line is not valid UTF-8, which Debezium Server requires";
-        let property = properties.iter().find(is_non_ascii);
-        return property.map_or(Ok(Vec::new()), |property| {
-            Err(Diagnostic::new(
-                property.line,
-                message,
-                "save the file as UTF-8",
-            ))
-        });
-    }
-    let warning = |property: &Property, message: &str| Diagnostic {
+
+    let latin1_text: String = input.text.bytes().map(char::from).collect();
+    let latin1 = parse(&latin1_text).unwrap_or_default();
+    let pairs = properties.iter().zip(latin1);
+    let mismatches = pairs.filter(|(utf8, latin1)| *utf8 != latin1);
+
+    let message = "Kafka Connect would read different characters on this line because it decodes the file as ISO-8859-1";
+    let warning = |property: &Property| Diagnostic {
         line: property.line,
         key: property.key.clone(),
         message: message.to_owned(),
         fix: "escape each non-ASCII character as \\uXXXX".to_owned(),
     };
-    if input.first_non_utf8_line.is_some() {
-        let message = "the value is decoded as ISO-8859-1, as in Kafka Connect";
-        let non_ascii_properties = properties.iter().filter(|entry| !entry.value.is_ascii());
-        return Ok(non_ascii_properties
-            .map(|entry| warning(entry, message))
-            .collect());
-    }
-    let latin1_text: String = input.text.bytes().map(char::from).collect();
-    let latin1 = parse(&latin1_text).unwrap_or_default();
-    let pairs = properties.iter().zip(latin1);
-    let mismatches = pairs.filter(|(utf8, latin1)| *utf8 != latin1);
-    let message = "Kafka Connect would read different characters on this line because it decodes the file as ISO-8859-1";
-    Ok(mismatches.map(|(utf8, _)| warning(utf8, message)).collect())
+    mismatches.map(|(utf8, _)| warning(utf8)).collect()
 }
 
 fn quoted_value_warning(property: &Property) -> Diagnostic {

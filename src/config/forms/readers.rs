@@ -5,6 +5,7 @@
 
 use super::document::{CandidateFile, Diagnostic, Document, FormatReader};
 use super::{env_file, json, manifest, pairs, properties, script, unsupported};
+use crate::config::text::has_invalid_byte;
 
 type Predicate = fn(&CandidateFile<'_>) -> bool;
 
@@ -41,8 +42,7 @@ const fn reader(read: FormatReader, is_likely: Predicate, is_fallback: Predicate
     }
 }
 
-/// Parses the input with the first reader that accepts it. Only `.properties` files may contain
-/// lines that are not valid UTF-8.
+/// Parses the input with the first reader that accepts it.
 ///
 /// # Errors
 /// Fails with the error of the likeliest reader if all fail.
@@ -54,7 +54,7 @@ pub(super) fn parse_document(input: &CandidateFile<'_>) -> Result<Document, Diag
         }
         match (reader.read)(input) {
             None => {}
-            Some(Ok(document)) => return check_encoding(input).map(|()| document),
+            Some(Ok(document)) => return Ok(document),
             Some(Err(error)) => {
                 let is_likely = (reader.is_likely)(input);
                 if failure
@@ -67,7 +67,7 @@ pub(super) fn parse_document(input: &CandidateFile<'_>) -> Result<Document, Diag
         }
     }
     match failure {
-        Some((error, _)) if !is_properties(input) => check_encoding(input).and(Err(error)),
+        Some((error, _)) if !is_properties(input) => Err(blame_encoding(input, error)),
         _ => properties::read(input),
     }
 }
@@ -76,12 +76,18 @@ fn read_manifest(input: &CandidateFile<'_>) -> Option<Result<Document, Diagnosti
     manifest::read(input, parse_document)
 }
 
-fn check_encoding(input: &CandidateFile<'_>) -> Result<(), Diagnostic> {
-    let message = "this line is not valid UTF-8; the file may use an encoding such as Windows-1252";
-    match input.first_non_utf8_line {
-        Some(line) => Err(Diagnostic::new(line, message, "save the file as UTF-8")),
-        None => Ok(()),
+/// Returns the error's real cause if that is an invalid byte, such as a no-break space or a
+/// typographic quote in Windows-1252. A parser may notice one only on the next line.
+fn blame_encoding(input: &CandidateFile<'_>, error: Diagnostic) -> Diagnostic {
+    let lines = (1..).zip(input.text.lines());
+    let nearby = lines.take(error.line).skip(error.line.saturating_sub(2));
+    for (number, line) in nearby {
+        let before_comment = line.split('#').next().unwrap_or_default();
+        if has_invalid_byte(before_comment) {
+            return Diagnostic::invalid_byte(number);
+        }
     }
+    error
 }
 
 fn always(_: &CandidateFile<'_>) -> bool {

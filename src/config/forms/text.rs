@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::document::Diagnostic;
 use crate::config::limits::{self, Limit, check_lines};
-use crate::config::text::{DecodedText, decode, normalise_line_endings};
+use crate::config::text::{decode, normalise_line_endings};
 
 /// The path that selects standard input.
 const STANDARD_INPUT: &str = "-";
@@ -14,7 +14,7 @@ const STANDARD_INPUT: &str = "-";
 ///
 /// # Errors
 /// Fails if the path is a directory, or the file is unreadable, too large or not text.
-pub(super) fn read_file(path: &Path) -> Result<DecodedText, Diagnostic> {
+pub(super) fn read_file(path: &Path) -> Result<String, Diagnostic> {
     if path.is_dir() {
         let fix = "specify a file in the directory";
         return Err(Diagnostic::new(0, "this is a directory", fix));
@@ -23,30 +23,32 @@ pub(super) fn read_file(path: &Path) -> Result<DecodedText, Diagnostic> {
         true => limits::read_all(std::io::stdin()),
         false => limits::read_file(path),
     };
-    from_bytes(bytes.map_err(|error| match error.kind() {
+    let bytes = bytes.map_err(|error| match error.kind() {
         ErrorKind::FileTooLarge => Diagnostic::limit(0, Limit::FileSize),
         kind => {
             let message = format!("could not read the file: {kind}");
             Diagnostic::new(0, message, "check the path and the file permissions")
         }
-    })?)
+    })?;
+    from_bytes(&bytes)
 }
 
 /// Decodes bytes, normalises line endings and removes a code fence around the whole text.
 ///
 /// # Errors
 /// Fails if the bytes are not text, or have too many lines.
-pub(super) fn from_bytes(bytes: Vec<u8>) -> Result<DecodedText, Diagnostic> {
-    let mut text = decode(bytes).ok_or_else(|| {
-        let fix = "specify the connector file";
-        Diagnostic::new(0, "this is a binary file, not a configuration file", fix)
+pub(super) fn from_bytes(bytes: &[u8]) -> Result<String, Diagnostic> {
+    let text = decode(bytes).ok_or_else(|| {
+        let message = "this is a binary file, or UTF-16 without a byte order mark";
+        Diagnostic::new(
+            0,
+            message,
+            "specify a configuration file that is saved as UTF-8",
+        )
     })?;
-    text.content = normalise_line_endings(text.content);
-    check_lines(&text.content).map_err(|limit| Diagnostic::limit(0, limit))?;
-    if let Some(code) = remove_code_fence(&text.content) {
-        text.content = code;
-    }
-    Ok(text)
+    let text = normalise_line_endings(text);
+    check_lines(&text).map_err(|limit| Diagnostic::limit(0, limit))?;
+    Ok(remove_code_fence(&text).unwrap_or(text))
 }
 
 /// Returns the content of a text that is a single Markdown code block, with its line numbers intact.

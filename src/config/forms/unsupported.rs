@@ -116,7 +116,6 @@ mod tests {
         ] {
             let input = CandidateFile {
                 text,
-                first_non_utf8_line: None,
                 path: Path::new("x.md"),
                 environment: &Environment::default(),
             };

@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use granit_parser::{Event, Parser, ScalarStyle, Span, Tag};
 
 use crate::config::limits::{Limit, MAX_BYTES, MAX_DEPTH, MAX_PARTS};
-use crate::config::text::is_invisible;
+use crate::config::text::{ENCODING_FIX, INVALID_UTF8, has_invalid_byte, is_invisible};
 
 mod scalar;
 
@@ -49,6 +49,7 @@ pub(super) struct Pair {
 pub(super) enum YamlError {
     Syntax { line: usize, message: String },
     Limit { line: usize, limit: Limit },
+    InvalidByte { line: usize },
 }
 
 impl std::fmt::Display for YamlError {
@@ -56,6 +57,7 @@ impl std::fmt::Display for YamlError {
         match self {
             Self::Syntax { line, message } => write!(f, "line {line}: {message}"),
             Self::Limit { line, limit } => write!(f, "line {line}: {limit}"),
+            Self::InvalidByte { line } => write!(f, "line {line}: {INVALID_UTF8}; {ENCODING_FIX}"),
         }
     }
 }
@@ -210,7 +212,13 @@ impl Builder {
                 ..
             } => {
                 self.count(Size::of(&value), line)?;
-                let content = Content::Scalar(scalar(value, style, tag.as_deref()));
+                let scalar = scalar(value, style, tag.as_deref());
+                // An invalid byte can move a key to a level that nothing reads. A block may be a
+                // file with comments of its own, so its properties are checked once they are read.
+                if !scalar.is_block() && has_invalid_byte(scalar.text()) {
+                    return Err(YamlError::InvalidByte { line });
+                }
+                let content = Content::Scalar(scalar);
                 self.complete(YamlNode { line, content }, anchor_id)
             }
             Event::Alias { anchor_id, .. } => {

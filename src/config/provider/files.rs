@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::error::ProviderError;
 use crate::config::limits::{self, Expansions};
-use crate::config::text;
+use crate::config::text::{decode, has_invalid_byte};
 use crate::model::java_properties as properties;
 
 /// Reads a key from a properties file (`FileConfigProvider`).
@@ -19,6 +19,13 @@ pub(super) fn read_property(
             line: error.line,
         }
     })?;
+    let invalid = properties
+        .iter()
+        .find(|property| has_invalid_byte(&property.key) || has_invalid_byte(&property.value));
+    if let Some(property) = invalid {
+        return Err(encoding_error(path, property.line));
+    }
+
     let last_match = properties
         .into_iter()
         .rev()
@@ -44,7 +51,13 @@ pub(super) fn read_directory_entry(
             key: file.to_owned(),
         });
     }
-    let mut content = read_text_file(&path.join(file), expansions)?;
+
+    let path = path.join(file);
+    let mut content = read_text_file(&path, expansions)?;
+    if let Some(index) = content.lines().position(has_invalid_byte) {
+        return Err(encoding_error(&path, index + 1));
+    }
+
     if content.ends_with('\n') {
         content.pop();
         if content.ends_with('\r') {
@@ -63,13 +76,12 @@ fn read_text_file(path: &Path, expansions: &Expansions) -> Result<String, Provid
         source,
     })?;
     expansions.count(bytes.len())?;
-    let encoding_error = |line| ProviderError::InvalidEncoding {
+    decode(&bytes).ok_or_else(|| encoding_error(path, 1))
+}
+
+fn encoding_error(path: &Path, line: usize) -> ProviderError {
+    ProviderError::InvalidEncoding {
         path: path.to_owned(),
         line,
-    };
-    let text = text::decode(bytes).ok_or_else(|| encoding_error(1))?;
-    match text.first_non_utf8_line {
-        Some(line) => Err(encoding_error(line)),
-        None => Ok(text.content),
     }
 }

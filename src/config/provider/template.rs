@@ -337,6 +337,8 @@ mod tests {
         let units = "\u{feff}password=ä\r\n".encode_utf16();
         std::fs::write(&path, units.flat_map(u16::to_le_bytes).collect::<Vec<u8>>()).unwrap();
         assert_eq!(password(), Ok(Some("ä".to_owned())));
+        std::fs::write(&path, b"# \xe4\npassword=a\n").unwrap();
+        assert_eq!(password(), Ok(Some("a".to_owned())));
         std::fs::write(&path, b"# \npassword=\xe4\n").unwrap();
         assert!(
             password()

@@ -59,6 +59,9 @@ pub(super) fn read_any(
             pem::parse(&pem::encode("CERTIFICATE", &content))
         }
         [0x30, ..] => pkcs12::parse(&content, password),
-        text => pem::parse(&String::from_utf8_lossy(text)),
+        bytes => {
+            let (text, _, _) = encoding_rs::UTF_8.decode(bytes);
+            pem::parse(&text)
+        }
     }
 }

@@ -87,6 +87,10 @@ fn unusable_file_is_a_warning_without_its_contents() {
             FILE.replace("hunter2", "${hunter2}"),
             "its password refers to a property",
         ),
+        (
+            FILE.replace("hunter2", "hunter2\u{fffd}"),
+            "its password on line 5 is not valid UTF-8",
+        ),
     ] {
         let (fixture, file) = with_file(&text, "");
         let warnings = fixture.warnings().concat();

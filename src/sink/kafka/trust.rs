@@ -15,8 +15,10 @@ pub(super) struct TrustedCertificates(String);
 impl TrustedCertificates {
     pub(super) fn read(config: &ClientConfig) -> Self {
         let location = config.get("ssl.ca.location");
-        let file = location.and_then(|path| std::fs::read_to_string(path).ok());
-        Self(file.unwrap_or_default() + config.get("ssl.ca.pem").unwrap_or_default())
+        let bytes = location.and_then(|path| std::fs::read(path).ok());
+        let bytes = bytes.unwrap_or_default();
+        let (text, _, _) = encoding_rs::UTF_8.decode(&bytes);
+        Self(text.into_owned() + config.get("ssl.ca.pem").unwrap_or_default())
     }
 
     /// Returns the memory that each client needs for the certificates, to the nearest mebibyte. Those

@@ -12,6 +12,7 @@ use crate::config::forms::container::ContainerDefinition;
 use crate::config::forms::document::{CandidateFile, Diagnostic, Document};
 use crate::config::forms::yaml::YamlNode;
 use crate::config::limits::Expansions;
+use crate::config::text::ENCODING_FIX;
 use environment::ServiceEnvironment;
 use interpolation::Interpolation;
 use launch::Launch;
@@ -24,8 +25,7 @@ pub(super) fn read(
     expansions: &Expansions,
 ) -> Result<Document, Diagnostic> {
     let directory = input.path.parent().unwrap_or(Path::new(""));
-    let dotenv = service::read_text(&directory.join(".env")).unwrap_or_default();
-    let dotenv = file::parse(&dotenv).unwrap_or_default();
+    let dotenv = read_dotenv(&directory.join(".env"))?;
     let interpolation = &Interpolation::new(input.environment, &dotenv, expansions);
     let mut document = Document {
         form: "a Compose file",
@@ -57,6 +57,21 @@ pub(super) fn read(
     let unread_include = document.warnings.pop();
     let cause = first_error.or(unread_include);
     Err(cause.unwrap_or_else(|| Diagnostic::new(0, message, fix)))
+}
+
+/// Returns the variables of the project's `.env` file, or none if it is absent or malformed.
+///
+/// # Errors
+/// Fails if a name or a value has an invalid byte.
+fn read_dotenv(path: &Path) -> Result<Vec<file::EnvLine>, Diagnostic> {
+    let text = service::read_text(path).unwrap_or_default();
+    match file::parse(&text) {
+        Err(error @ file::LineError::InvalidByte { line }) => {
+            let message = format!("{}, line {line}: {error}", path.display());
+            Err(Diagnostic::new(0, message, ENCODING_FIX))
+        }
+        lines => Ok(lines.unwrap_or_default()),
+    }
 }
 
 /// Returns a service's container, and the first error in its variables.

@@ -11,6 +11,7 @@ use crate::config::forms::document::{
     CandidateFile, Diagnostic, Document, EmbeddedReader, RawProperty,
 };
 use crate::config::forms::yaml::{Pair, YamlNode, YamlScalar};
+use crate::config::text::{INVALID_UTF8, decode};
 
 /// Key prefixes that identify a connector or Debezium Server configuration.
 const CONNECTOR_MARKERS: [&str; 2] = [CLASS, "debezium."];
@@ -49,7 +50,7 @@ pub(super) fn read(
     for pair in pairs("data").iter().filter(|_| is_secret) {
         let text = pair.node.text().unwrap_or_default();
         let bytes = BASE64_STANDARD.decode(text.split_whitespace().collect::<String>());
-        if let Some(text) = bytes.ok().and_then(|bytes| String::from_utf8(bytes).ok()) {
+        if let Some(text) = bytes.ok().and_then(|bytes| decode(&bytes)) {
             let mut embedded = file(pair, &text, pair.line, input, read_embedded)?;
             // Line numbers in the decoded text do not correspond to lines of the manifest.
             embedded.renumber(|_| pair.line);
@@ -76,14 +77,19 @@ fn file(
     let line_offset = first_line.saturating_sub(1);
     let file = CandidateFile {
         text,
-        first_non_utf8_line: None,
         path: Path::new(pair.key.text()),
         environment: input.environment,
+    };
+    let is_settings_encoding_error = |error: &Diagnostic| {
+        let mut markers = WORKER_MARKERS
+            .iter()
+            .chain(&["debezium", "DEBEZIUM_", "CONNECT_"]);
+        error.message == INVALID_UTF8 && markers.any(|marker| text.contains(marker))
     };
     let mut embedded = match read_embedded(&file) {
         Ok(embedded) => embedded,
         // Metrics rules also mention Debezium, so only report errors in connector files.
-        Err(mut error) if text.contains(CLASS) => {
+        Err(mut error) if text.contains(CLASS) || is_settings_encoding_error(&error) => {
             error.line += line_offset;
             return Err(error);
         }
@@ -118,7 +124,6 @@ mod tests {
         let environment = Default::default();
         let input = CandidateFile {
             text,
-            first_non_utf8_line: None,
             path: Path::new("all.yaml"),
             environment: &environment,
         };

@@ -34,7 +34,7 @@ impl LoadedVariables {
         let files = paths.filter(|path| path.is_file()).take(MAX_FILES);
         let mut variables = HashMap::new();
         for file in files.filter_map(|path| text::read_file(&path).ok()) {
-            let lines = file.content.lines().map(str::trim_start);
+            let lines = file.lines().map(str::trim_start);
             let lines = lines.filter(|line| !line.starts_with('#'));
             let words = lines.flat_map(str::split_whitespace);
             for (name, value) in words.filter_map(|word| word.split_once('=')) {

@@ -10,7 +10,6 @@ const JSON: &str = "{\n  \"connector.class\": \"P\",\n  \"user\": \"u\"\n}";
 fn read(text: &str) -> Option<Result<Document, Diagnostic>> {
     super::read(&CandidateFile {
         text,
-        first_non_utf8_line: None,
         path: Path::new("x"),
         environment: &Environment::from([("DB_USER", "u")]),
     })
@@ -125,7 +124,6 @@ fn reads_debezium_server_variables_from_script() {
     let text = "#!/bin/sh\nset -eu\nUSER=u\nexport DEBEZIUM_SINK_TYPE=kafka\nexport DEBEZIUM_SOURCE_DATABASE_USER=\"$USER\"\nexport DEBEZIUM_SOURCE_DATABASE_PASSWORD=\"$(cat p)\"\nexec run.sh\n";
     let input = CandidateFile {
         text,
-        first_non_utf8_line: None,
         path: Path::new("run.sh"),
         environment: &Environment::default(),
     };
@@ -157,7 +155,6 @@ fn markdown_may_start_with_yaml_front_matter() {
     let text = format!("---\ntitle: x\n---\nIt's: so\n```json\n{JSON}\n```\n");
     let input = CandidateFile {
         text: &text,
-        first_non_utf8_line: None,
         path: Path::new("x.md"),
         environment: &Environment::default(),
     };

@@ -7,7 +7,7 @@ use super::jaas::JaasConfig;
 use super::settings::{ClientSettingMap, configured_key};
 use crate::config::reader::ConfigReader;
 use crate::config::resolve::{runtime, tokens};
-use crate::config::text::read_text;
+use crate::config::text::{ENCODING_FIX, has_invalid_byte, read_text};
 
 const PROPERTY: &str = "java.security.auth.login.config";
 const SECTION: &str = "KafkaClient";
@@ -101,10 +101,23 @@ fn read_login(
         .find(|login| modules.contains(&login.module.as_str()))
         .ok_or_else(|| format!("it has no {SECTION} section with {}", modules.join(" or ")))?;
     for (name, value) in &mut login.options {
+        if has_invalid_byte(name) || has_invalid_byte(value) {
+            return Err(describe_invalid_byte(&text, name));
+        }
         *value = expand(reader, value)
             .ok_or_else(|| format!("its {name} refers to a property that no -D option sets"))?;
     }
     Ok(login)
+}
+
+/// Names the option that has an invalid byte, and its line if that also has the option's name.
+fn describe_invalid_byte(text: &str, name: &str) -> String {
+    let is_its_line = |line: &str| line.contains(name) && has_invalid_byte(line);
+    let place = match text.lines().position(is_its_line) {
+        Some(index) => format!(" on line {}", index + 1),
+        None => String::new(),
+    };
+    format!("its {name}{place} is not valid UTF-8 ({ENCODING_FIX})")
 }
 
 /// Replaces each `${name}` with that system property, as Java does in a JAAS file.

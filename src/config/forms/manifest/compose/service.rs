@@ -261,8 +261,7 @@ pub(super) fn read_text(path: &Path) -> Result<String, String> {
     if !path.is_file() {
         return Err(format!("the file {name} does not exist"));
     }
-    let text = text::read_file(path).map_err(|error| format!("{name}: {}", error.message))?;
-    Ok(text.content)
+    text::read_file(path).map_err(|error| format!("{name}: {}", error.message))
 }
 
 /// Returns the override file that Compose merges into a file with a default name.
