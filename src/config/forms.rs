@@ -21,7 +21,6 @@ mod script;
 mod server;
 mod shell;
 mod text;
-mod unsupported;
 mod validation;
 mod variables;
 mod worker;
@@ -150,7 +149,8 @@ pub(super) fn connector(
     let file = File::new(path, Layer::Connector);
     let mut document = file.read(environment, report)?;
     let properties = file.select_connector(&mut document, report)?;
-    if let Some(error) = choice::check_worker_file(&properties) {
+    let error = choice::check_worker_file(&properties);
+    if let Some(error) = error.or_else(|| choice::check_unrelated_file(&properties)) {
         file.report_error(error, report);
         return None;
     }

@@ -143,6 +143,22 @@ pub(super) fn check_worker_file(properties: &[RawProperty]) -> Option<Diagnostic
     })
 }
 
+/// Returns an error if no key could be an option. Almost any text is a valid properties file, and
+/// a list of missing options would hide that this is the wrong file.
+pub(super) fn check_unrelated_file(properties: &[RawProperty]) -> Option<Diagnostic> {
+    let is_key_char = |c: char| c.is_ascii_alphanumeric() || "._-%,$".contains(c);
+    let is_dotted = |key: &str| key.contains('.') && key.chars().all(is_key_char);
+    let is_undotted_option = |key: &str| ["name", "transforms", "predicates"].contains(&key);
+
+    let mut keys = properties.iter().map(|property| property.key.as_str());
+    if keys.clone().any(is_dotted) || keys.all(is_undotted_option) {
+        return None;
+    }
+    let message = "the file contains no connector settings in a supported format";
+    let fix = "specify the connector's properties file, JSON file or Kubernetes resource";
+    Some(Diagnostic::new(0, message, fix))
+}
+
 fn text(property: &RawProperty) -> Option<&str> {
     match &property.value {
         DocumentValue::Text(text) => Some(text.trim()),

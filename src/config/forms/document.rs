@@ -210,6 +210,11 @@ impl Diagnostic {
         Self::new(line, message, fix)
     }
 
+    pub(super) fn code_fence(line: usize) -> Self {
+        let message = "this line is a Markdown code fence";
+        Self::new(line, message, "keep only the text inside the fence")
+    }
+
     pub(super) fn invalid_byte(line: usize) -> Self {
         Self::new(line, INVALID_UTF8, ENCODING_FIX)
     }

@@ -140,9 +140,6 @@ impl<'a> Json<'a> {
                     "request GET /connectors/NAME or GET /connectors?expand=info from Kafka Connect",
                 );
             }
-            if has_key("fields") && has_key("type") {
-                return fail("this is an Avro schema", "provide the connector JSON");
-            }
             if !outer.is_empty() && self.is_connector_map(&outer)? {
                 document.form = FORM_LIST;
                 for (key, value) in outer {

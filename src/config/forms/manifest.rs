@@ -91,8 +91,7 @@ fn to_diagnostic(text: &str, error: YamlError) -> Diagnostic {
     if let Some(line) = find_template_expression(text) {
         unrendered_template(line)
     } else if let Some(index) = text.lines().position(is_fence) {
-        let message = "this line is a Markdown code fence";
-        Diagnostic::new(index + 1, message, "keep only the text inside the fence")
+        Diagnostic::code_fence(index + 1)
     } else if let Some((line, (message, fix))) = invisible.last() {
         Diagnostic::new(line, message, fix)
     } else {

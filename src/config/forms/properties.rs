@@ -12,6 +12,11 @@ pub(super) fn read(input: &CandidateFile<'_>) -> Result<Document, Diagnostic> {
         let fix = "use \\\\u for a literal backslash followed by u";
         Diagnostic::new(error.line, error.to_string(), fix)
     })?;
+    // The examples on a page would otherwise be merged into one connector.
+    if let Some(fence) = properties.iter().find(|entry| entry.key.starts_with("```")) {
+        return Err(Diagnostic::code_fence(fence.line));
+    }
+
     let mut warnings = compare_with_connect(input, &properties);
     warnings.extend(
         properties

@@ -4,7 +4,7 @@
 //! final. The lenient readers accept almost any text, so they need more evidence after a failure.
 
 use super::document::{CandidateFile, Diagnostic, Document, FormatReader};
-use super::{env_file, json, manifest, pairs, properties, script, unsupported};
+use super::{env_file, json, manifest, pairs, properties, script};
 use crate::config::text::has_invalid_byte;
 
 type Predicate = fn(&CandidateFile<'_>) -> bool;
@@ -18,16 +18,14 @@ struct Reader {
 }
 
 /// The format readers, in the order they are tried. `.properties` is the last resort.
-const READERS: [Reader; 9] = [
+const READERS: [Reader; 7] = [
     reader(script::read_markdown, always, always),
-    reader(unsupported::read_wrapper, always, always),
     reader(read_manifest, starts_like_yaml, always),
     reader(script::read, always, is_not_manifest),
     reader(json::read, starts_like_json, always),
     reader(env_file::read, never, always),
     reader(script::read_variables, always, is_shell_script),
     reader(pairs::read, always, is_source_code),
-    reader(unsupported::read, always, has_no_connector),
 ];
 
 const SOURCE_EXTENSIONS: [&str; 13] = [
@@ -96,10 +94,6 @@ fn always(_: &CandidateFile<'_>) -> bool {
 
 fn never(_: &CandidateFile<'_>) -> bool {
     false
-}
-
-fn has_no_connector(input: &CandidateFile<'_>) -> bool {
-    !input.text.contains("connector.class")
 }
 
 fn starts_like_json(input: &CandidateFile<'_>) -> bool {

@@ -33,7 +33,7 @@ pub(super) fn read_file(path: &Path) -> Result<String, Diagnostic> {
     from_bytes(&bytes)
 }
 
-/// Decodes bytes, normalises line endings and removes a code fence around the whole text.
+/// Decodes bytes and normalises line endings.
 ///
 /// # Errors
 /// Fails if the bytes are not text, or have too many lines.
@@ -48,13 +48,5 @@ pub(super) fn from_bytes(bytes: &[u8]) -> Result<String, Diagnostic> {
     })?;
     let text = normalise_line_endings(text);
     check_lines(&text).map_err(|limit| Diagnostic::limit(0, limit))?;
-    Ok(remove_code_fence(&text).unwrap_or(text))
-}
-
-/// Returns the content of a text that is a single Markdown code block, with its line numbers intact.
-fn remove_code_fence(text: &str) -> Option<String> {
-    let (before, block) = text.split_once("```")?;
-    let (_, block) = block.split_once('\n')?;
-    let (code, after) = block.split_once("```").unwrap_or((block, ""));
-    (before.trim().is_empty() && after.trim().is_empty()).then(|| format!("{before}\n{code}"))
+    Ok(text)
 }

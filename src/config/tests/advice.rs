@@ -18,6 +18,11 @@ fn lines(format: impl Fn(&str, &str) -> String) -> String {
     lines.concat()
 }
 
+fn strimzi_resource() -> String {
+    let header = "apiVersion: kafka.strimzi.io/v1\nkind: KafkaConnector\nspec:\n config:\n";
+    header.to_owned() + &lines(|key, value| format!("  {key}: {value}"))
+}
+
 fn only_problem(fixture: &ConfigFixture) -> ConfigFinding {
     let errors = fixture.load().unwrap_err();
     assert_eq!(errors.problems().len(), 1, "{errors}");
@@ -142,11 +147,8 @@ fn explain_rejects_a_table_that_prevents_startup() {
 }
 
 #[test]
-fn code_fence_around_a_file_is_ignored() {
-    let yaml = format!(
-        "config:\n{}",
-        lines(|key, value| format!("  {key}: {value}"))
-    );
+fn code_fence_around_a_file_is_named() {
+    let yaml = strimzi_resource();
     let properties = lines(|key, value| format!("{key}={value}"));
     for (name, text) in [
         ("c.yaml", &yaml),
@@ -154,7 +156,12 @@ fn code_fence_around_a_file_is_ignored() {
         ("c.properties", &properties),
     ] {
         let fixture = ConfigFixture::new_key(name, &format!("\n```text\n{text}```\n"));
-        assert_eq!(fixture.config().topic_prefix, "claims-db");
+        let problem = only_problem(&fixture);
+        assert!(problem.what.contains("code fence"), "{problem}");
+        assert_eq!(
+            ConfigFixture::new_key(name, text).config().topic_prefix,
+            "claims-db"
+        );
     }
     let text = format!("Apply this:\n\n```yaml\n{yaml}```\n");
     let problem = only_problem(&ConfigFixture::new_key("c.yaml", &text));

@@ -56,7 +56,7 @@ fn likeliest_error_is_reported_and_lenient_readers_do_not_hide_it() {
             "comma",
         ),
         ("c.http", format!("POST x\n\n{broken}"), "comma"),
-        ("c.json", "<html>\n".to_owned(), "a web page"),
+        ("c.json", "<html>\n".to_owned(), "c.json:1: "),
         (
             "c.yaml",
             format!("apiVersion: v1\nkind: [\ndata:\n  c: |\n{embedded}"),
@@ -70,5 +70,21 @@ fn likeliest_error_is_reported_and_lenient_readers_do_not_hide_it() {
     ] {
         let problems = ConfigFixture::new_key(name, &text).problems();
         assert!(problems[0].contains(cause), "{name}: {text}: {problems:?}");
+    }
+}
+
+#[test]
+fn unrelated_file_is_refused_with_one_problem() {
+    for (name, text) in [
+        ("index.html", "<!DOCTYPE html>\n<a href=\"b.html\">\n"),
+        ("ca.pem", "-----BEGIN CERTIFICATE-----\nMIIB\n"),
+        ("table.sql", "BEGIN;\nSELECT 1;"),
+        ("postman.json", r#"{"info": {"_postman_id": "1"}}"#),
+    ] {
+        let [problem] = ConfigFixture::new_key(name, text)
+            .problems()
+            .try_into()
+            .unwrap();
+        assert!(problem.contains("in a supported format"), "{problem}");
     }
 }

@@ -93,10 +93,6 @@ fn other_responses_and_documents_are_identified() {
             r#"{"error_code": 404, "message": "no n"}"#,
             "an error response from Kafka Connect",
         ),
-        (
-            r#"{"type": "record", "name": "R", "fields": []}"#,
-            "Avro schema",
-        ),
         ("\"hunter2\"", "a single object"),
         (" \n", "file is empty"),
     ] {
