@@ -13,7 +13,6 @@ mod expression;
 mod file;
 mod json;
 mod manifest;
-mod pairs;
 #[doc(hidden)] // public only for tests/fuzz
 pub mod properties;
 mod readers;

@@ -6,8 +6,6 @@ mod config_map;
 mod containers;
 mod debezium_operator;
 mod strimzi;
-mod template;
-mod values;
 
 use super::document::{
     CandidateFile, Diagnostic, Document, DocumentValue, EmbeddedReader, RawProperty,
@@ -143,7 +141,7 @@ fn read_documents(
             skipped.join(", ")
         ),
     };
-    let fix = "provide the connector configuration, or the resource that contains it";
+    let fix = "specify the connector's properties file, JSON file or Kubernetes resource; render a chart or template first";
     Err(Diagnostic::new(0, message, fix))
 }
 
@@ -164,7 +162,7 @@ fn read_document(
             } else if application_yaml::is_server_config(root) {
                 application_yaml::read(root)
             } else {
-                values::read(root)
+                Document::default()
             };
         if !document.has_config() {
             skipped.push(describe(root));
@@ -177,16 +175,9 @@ fn read_document(
         "KafkaConnect" => strimzi::read_worker(root),
         "DebeziumServer" => debezium_operator::read(root)?,
         "ConfigMap" | "Secret" => config_map::read(root, input, read_embedded)?,
-        "HelmRelease" => values::read(root),
         "List" => {
             for item in root.get("items").map(YamlNode::items).unwrap_or_default() {
                 read_document(item, input, read_embedded, expansions, merged, skipped)?;
-            }
-            return Ok(());
-        }
-        "Template" => {
-            for item in template::objects(root, input.environment, expansions)? {
-                read_document(&item, input, read_embedded, expansions, merged, skipped)?;
             }
             return Ok(());
         }

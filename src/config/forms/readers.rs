@@ -4,7 +4,7 @@
 //! final. The lenient readers accept almost any text, so they need more evidence after a failure.
 
 use super::document::{CandidateFile, Diagnostic, Document, FormatReader};
-use super::{env_file, json, manifest, pairs, properties, script};
+use super::{env_file, json, manifest, properties, script};
 use crate::config::text::has_invalid_byte;
 
 type Predicate = fn(&CandidateFile<'_>) -> bool;
@@ -18,18 +18,13 @@ struct Reader {
 }
 
 /// The format readers, in the order they are tried. `.properties` is the last resort.
-const READERS: [Reader; 7] = [
+const READERS: [Reader; 6] = [
     reader(script::read_markdown, always, always),
     reader(read_manifest, starts_like_yaml, always),
     reader(script::read, always, is_not_manifest),
     reader(json::read, starts_like_json, always),
     reader(env_file::read, never, always),
     reader(script::read_variables, always, is_shell_script),
-    reader(pairs::read, always, is_source_code),
-];
-
-const SOURCE_EXTENSIONS: [&str; 13] = [
-    "cs", "go", "hcl", "java", "js", "ksql", "kt", "ps1", "py", "rb", "sql", "tf", "ts",
 ];
 
 const fn reader(read: FormatReader, is_likely: Predicate, is_fallback: Predicate) -> Reader {
@@ -120,12 +115,6 @@ fn is_not_manifest(input: &CandidateFile<'_>) -> bool {
 
 fn is_shell_script(input: &CandidateFile<'_>) -> bool {
     !starts_like_yaml(input) && !starts_like_json(input) && !input.text.contains("```")
-}
-
-/// Returns whether the file is a program. Elsewhere, reading line by line would hide broken JSON.
-fn is_source_code(input: &CandidateFile<'_>) -> bool {
-    let extension = input.path.extension().and_then(|it| it.to_str());
-    extension.is_some_and(|extension| SOURCE_EXTENSIONS.contains(&extension))
 }
 
 /// Returns whether nearly all entries are unindented `dotted.key=value` lines.

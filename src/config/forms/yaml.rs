@@ -122,28 +122,6 @@ impl YamlNode {
         self.scalar().is_none()
     }
 
-    /// Replaces each scalar value for which `replace` returns `Some`.
-    pub(super) fn map_scalars(
-        mut self,
-        replace: &impl Fn(&YamlScalar) -> Option<YamlScalar>,
-    ) -> Self {
-        self.content = match self.content {
-            Content::Scalar(scalar) => Content::Scalar(replace(&scalar).unwrap_or(scalar)),
-            Content::List(items) => {
-                let items = items.into_iter();
-                Content::List(items.map(|item| item.map_scalars(replace)).collect())
-            }
-            Content::Map(mut pairs) => {
-                for pair in &mut pairs {
-                    let node = std::mem::take(&mut pair.node);
-                    pair.node = node.map_scalars(replace);
-                }
-                Content::Map(pairs)
-            }
-        };
-        self
-    }
-
     fn size(&self) -> Size {
         let mut size = Size::of(self.scalar().map_or("", YamlScalar::text));
         let keys = self.pairs().iter().map(|pair| Size::of(pair.key.text()));

@@ -56,27 +56,6 @@ fn advice_for_debezium_server_uses_its_keys() {
 }
 
 #[test]
-fn computed_value_in_a_request_body_can_be_set() {
-    for value in [
-        "os.environ['HOST']",
-        "\"db-\" + stage + \".local\"",
-        "'db-' + stage + '.local'",
-    ] {
-        let settings = lines(|key, literal| match key {
-            "database.hostname" => format!("    {key:?}: {value},"),
-            _ => format!("    {key:?}: {literal:?},"),
-        });
-        let text = format!("body = {{\n  \"name\": \"a\",\n  \"config\": {{\n{settings}  }}\n}}\n");
-        let fixture = ConfigFixture::new_key("register.py", &text);
-        let problem = only_problem(&fixture);
-        assert!(problem.remedy.contains("--set"), "{problem}");
-        let config = fixture.set(&format!("{}=db", problem.key)).config();
-        assert_eq!(config.source.servers.to_string(), "db:5432");
-        assert_eq!(config.name, "a");
-    }
-}
-
-#[test]
 fn file_reference_without_a_key_is_rewritten() {
     for provider in ["file", "dir"] {
         let directory = tempfile::tempdir().unwrap();
@@ -170,10 +149,7 @@ fn code_fence_around_a_file_is_named() {
 
 #[test]
 fn no_break_space_is_named_with_its_line() {
-    let yaml = format!(
-        "config:\n{}",
-        lines(|key, value| format!("  {key}: {value}"))
-    );
+    let yaml = strimzi_resource();
     let properties = lines(|key, value| format!("{key}={value}"));
     for (name, text, from, to) in [
         ("c.yaml", &yaml, "database.user: ", "database.user:\u{a0}"),

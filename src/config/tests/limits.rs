@@ -62,12 +62,10 @@ fn excessive_expansion_is_refused() {
     });
     let pod = "apiVersion: v1\nkind: Pod\nspec:\n containers:\n - env:\n  - {name: a0, value: x}\n";
     let pod = format!("{pod}{variables}").replace("\n  - ", "\n   - ");
-    let template = "apiVersion: v1\nkind: Template\nparameters: [name: BIG]\nobjects:\n- ";
     for (name, text) in [
         ("s.properties", format!("{SERVER}a0=x\n{tripled}")),
         ("s.properties", format!("{SERVER}a0=\n{tripled}")),
         ("c.yaml", pod),
-        ("c.yaml", format!("{template}{}", "${BIG}".repeat(101))),
         (
             "c.yaml",
             format!("{COMPOSE}      DEBEZIUM_A: {}", "$BIG".repeat(101)),

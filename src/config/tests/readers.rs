@@ -16,7 +16,6 @@ fn json() -> String {
 fn another_reader_is_tried_after_a_failure() {
     let properties = lines(|key, value| format!("{key}={value}"));
     let curl = format!("curl -d '{}' x\n", json());
-    let python = json().replace("\"a\"\n", "'a',\n");
     for (name, text) in [
         ("c.json", properties.clone()),
         ("c.yaml", properties.clone()),
@@ -34,7 +33,6 @@ fn another_reader_is_tried_after_a_failure() {
         ("c.sh", format!("[ -n \"$URL\" ] || exit\n{curl}")),
         ("c.sh", format!("{{\n{curl}}} > log\n")),
         ("c.yml", curl.clone()),
-        ("c.py", format!("post(url, json=\n{python})\n")),
     ] {
         let loaded = ConfigFixture::new_key(name, &text).load();
         let loaded = loaded.unwrap_or_else(|error| panic!("{name}: {text}: {error}"));
@@ -79,6 +77,11 @@ fn unrelated_file_is_refused_with_one_problem() {
         ("index.html", "<!DOCTYPE html>\n<a href=\"b.html\">\n"),
         ("ca.pem", "-----BEGIN CERTIFICATE-----\nMIIB\n"),
         ("table.sql", "BEGIN;\nSELECT 1;"),
+        (
+            "main.tf",
+            "name = \"a\"\nconfig = {\n  \"connector.class\" = \"P\"\n}\n",
+        ),
+        ("c.py", "config = {\n  'connector.class': 'P',\n}\n"),
         ("postman.json", r#"{"info": {"_postman_id": "1"}}"#),
     ] {
         let [problem] = ConfigFixture::new_key(name, text)

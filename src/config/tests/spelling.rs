@@ -46,7 +46,6 @@ fn files() -> Vec<(&'static str, String)> {
     vec![
         ("c.properties", connect(property) + "<>"),
         ("c.json", format!("{{\"config\": {{<>{json}}}}}")),
-        ("c.yaml", format!("config:\n{yaml}    <>")),
         (
             "strimzi.yaml",
             format!(

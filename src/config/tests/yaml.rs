@@ -75,7 +75,7 @@ fn yaml_connector_is_equivalent_to_json() {
     let converters = [("key.converter", STRING), ("value.converter", STRING)];
     let single_task = ("tasks.max", "1");
     let port = ("database.port", "5432");
-    let cases: [(&str, &[(&str, &str)]); 5] = [
+    let cases: [(&str, &[(&str, &str)]); 2] = [
         (
             "strimzi-connector.yaml",
             &[
@@ -89,9 +89,6 @@ fn yaml_connector_is_equivalent_to_json() {
                 ),
             ],
         ),
-        ("openshift-template.yaml", &[single_task]),
-        ("helm-values.yaml", &[port]),
-        ("posted-body-as-yaml.yaml", &[]),
         ("configmap-with-json.yaml", &[]),
     ];
     for (name, extra) in cases {

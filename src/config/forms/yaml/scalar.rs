@@ -30,11 +30,11 @@ pub(in crate::config::forms) enum YamlSchema {
 }
 
 impl YamlScalar {
-    pub(in crate::config::forms) fn plain(text: Cow<'_, str>) -> Self {
+    pub(super) fn plain(text: Cow<'_, str>) -> Self {
         Self::new(text, QuoteStyle::Plain)
     }
 
-    pub(in crate::config::forms) fn quoted(text: Cow<'_, str>) -> Self {
+    pub(super) fn quoted(text: Cow<'_, str>) -> Self {
         Self::new(text, QuoteStyle::Quoted)
     }
 
