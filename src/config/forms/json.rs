@@ -3,8 +3,6 @@
 //! The supported shapes are the bare configuration object, the `{"name": …, "config": {…}}`
 //! envelope, and the response to `GET /connectors?expand=info`.
 
-mod syntax_errors;
-
 use std::fmt;
 use std::ops::Range;
 
@@ -15,11 +13,16 @@ use super::document::{CandidateFile, Diagnostic, Document, DocumentValue, RawPro
 use super::excerpt::Excerpt;
 use crate::config::dialect::Notation;
 use crate::config::limits::{Limit, MAX_PARTS};
+use crate::config::text::describe_invisible;
 use crate::spelling::Syntax;
 
 const FORM_FLAT: &str = "connector JSON";
 const FORM_ENVELOPE: &str = "connector JSON, as posted to Kafka Connect";
 const FORM_LIST: &str = "a list of connectors, as returned by Kafka Connect";
+
+const NOT_AN_OBJECT: &str = "connector JSON must be a single object of keys and values";
+const SYNTAX_FIX: &str =
+    "correct the syntax there; JSON allows no comments, and only straight double quotes";
 
 /// Reads the input if it has a `.json` extension or starts like JSON after any leading comments.
 pub(super) fn read(input: &CandidateFile<'_>) -> Option<Result<Document, Diagnostic>> {
@@ -106,10 +109,7 @@ impl<'a> Json<'a> {
                     "the list contains only connector names",
                     "use the output of Kafka Connect's GET /connectors?expand=info",
                 ),
-                _ => fail(
-                    "connector JSON must be a single object of keys and values",
-                    "provide the connector JSON",
-                ),
+                _ => fail(NOT_AN_OBJECT, "provide the connector JSON"),
             };
         }
         let outer = self.object(value)?;
@@ -243,9 +243,38 @@ impl<'a> Json<'a> {
 
     fn deserialize_slice<T: Deserialize<'a>>(&self, part: &'a str) -> Result<T, Diagnostic> {
         serde_json::from_str(part).map_err(|error| {
-            let start = self.span(part).start;
-            syntax_errors::explain(self.0, start, part, &error)
+            // serde_json is more precise about a value that it builds than about one that it skips.
+            let precise = serde_json::from_str::<serde_json::Value>(part).err();
+            let precise = precise.filter(|precise| !precise.is_data());
+            self.describe_error(part, &precise.unwrap_or(error))
         })
+    }
+
+    /// Returns serde_json's error for a slice of the text, with its position in the whole text.
+    fn describe_error(&self, part: &str, error: &serde_json::Error) -> Diagnostic {
+        let earlier_lines = part
+            .split_inclusive('\n')
+            .take(error.line().saturating_sub(1));
+        let end = earlier_lines.map(str::len).sum::<usize>() + error.column();
+        let text = self.0.text();
+        let offset = text.floor_char_boundary(self.span(part).start + end.saturating_sub(1));
+        let (before, after) = text.split_at(offset);
+        let line = self.0.line_at(offset);
+
+        // Only this kind of error quotes the input, which may be a secret.
+        if error.is_data() {
+            return Diagnostic::new(line, NOT_AN_OBJECT, "provide the connector JSON");
+        }
+        let character = String::from_iter(after.chars().next());
+        if let Some((message, fix)) = describe_invisible(&character) {
+            return Diagnostic::new(line, message, fix);
+        }
+
+        let error = error.to_string();
+        let cause = error.split(" at line ").next().unwrap_or_default();
+        let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
+        let message = format!("the text is not valid JSON ({cause} at column {column})");
+        Diagnostic::new(line, message, SYNTAX_FIX)
     }
 
     fn line(&self, value: &RawValue) -> usize {

@@ -231,12 +231,12 @@ fn malformed_json_is_rejected_with_location() {
         (
             "{\n\"name\": \"x\",\n\"config\": {",
             "c.json:3: ",
-            "unexpected end of JSON",
+            "EOF while parsing an object",
         ),
         (
             "{\n\"name\": \"x\"\n\"config\": {}}",
             "c.json:3: ",
-            "a comma is missing",
+            "expected `,` or `}`",
         ),
         ("[]", "c.json", ""),
     ] {

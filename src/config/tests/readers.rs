@@ -46,15 +46,15 @@ fn likeliest_error_is_reported_and_lenient_readers_do_not_hide_it() {
     let embedded = lines(|key, value| format!("    {key}={value}"));
     let curl = format!("curl -d '{}' x", json().replace('\n', " "));
     for (name, text, cause) in [
-        ("c.json", broken.clone(), "comma"),
-        ("c.env", broken.clone(), "comma"),
+        ("c.json", broken.clone(), "trailing comma"),
+        ("c.env", broken.clone(), "trailing comma"),
         (
             "c.sh",
             format!("cat <<EOF\n---\nEOF\ncurl -d '{broken}' x"),
-            "comma",
+            "trailing comma",
         ),
-        ("c.http", format!("POST x\n\n{broken}"), "comma"),
-        ("c.json", "<html>\n".to_owned(), "c.json:1: "),
+        ("c.http", format!("POST x\n\n{broken}"), "trailing comma"),
+        ("c.json", "<html>\n".to_owned(), "not valid JSON"),
         (
             "c.yaml",
             format!("apiVersion: v1\nkind: [\ndata:\n  c: |\n{embedded}"),

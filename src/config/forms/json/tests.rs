@@ -113,3 +113,38 @@ fn keeps_duplicates() {
     let document = parse("{\"a\": 1,\n\"a\": 1}").unwrap();
     assert!(document.connectors == [[text("a", 1, "1"), text("a", 2, "1")]]);
 }
+
+#[test]
+fn syntax_error_has_its_line_and_cause_but_no_content() {
+    for (json, line, message) in [
+        ("{\"a\": 1\n\"hunter2\": 2}", 2, "expected `,` or `}`"),
+        ("{\"a\" \"hunter2\"}", 1, "expected `:`"),
+        ("{\"a\": \"hunter2\",\n\n", 2, "EOF while parsing"),
+        ("{", 1, "EOF while parsing"),
+        ("{\n\"a\": 1, // hunter2\n}", 2, "key must be a string"),
+        ("{\n\"a\": 1,\n}", 3, "trailing comma"),
+        ("{\n\"a\": [1,]}", 2, "trailing comma"),
+        ("{\n\"a\": 'hunter2'}", 2, "expected value"),
+        ("{\n“a”: “hunter2”}", 2, "key must be a string at column 1"),
+        ("{\n\"a\":\u{a0}\"hunter2\"}", 2, "no-break space"),
+        ("{}\n```\n", 2, "trailing characters"),
+        ("{\"a\": \"hunter2\n\"}", 1, "control character"),
+        ("{\"a\": \"\\${hunter2}\"}", 1, "invalid escape"),
+        ("{\n\"a\": ${hunter2}}", 2, "expected value"),
+        (
+            "{\"ä\": ;}",
+            1,
+            "not valid JSON (expected value at column 7)",
+        ),
+        (
+            "{\"config\": {\"a\":\n\"\\ud800 hunter2\"}}",
+            2,
+            "not valid JSON",
+        ),
+    ] {
+        let error = parse(json).unwrap_err();
+        assert_eq!(error.line, line, "{json}: {error:?}");
+        assert!(error.message.contains(message), "{json}: {error:?}");
+        assert!(!format!("{error:?}").contains("hunter2"));
+    }
+}
