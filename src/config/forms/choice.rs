@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::container::FACT_PREFIX;
 use super::document::{Diagnostic, DocumentValue, RawProperty};
 use crate::model::{ConnectorClass, DatabaseKind};
 
@@ -46,10 +47,9 @@ pub(super) fn select_connector(
         candidates.retain(|connector| matches_selector(connector, selector));
     }
     // A rule is applied only if at least one candidate remains.
-    let rules: [fn(&Vec<RawProperty>) -> bool; 3] = [
+    let rules: [fn(&Vec<RawProperty>) -> bool; 2] = [
         |connector| check_unsupported(connector).is_none(),
-        |connector| is_preferred_to_mysql(connector),
-        |connector| has_router(connector),
+        |connector| is_outbox_connector(connector),
     ];
     for rule in rules {
         if candidates.len() > 1 && candidates.iter().any(rule) {
@@ -82,20 +82,16 @@ pub(super) fn select_connector(
     }
 }
 
-fn has_router(connector: &[RawProperty]) -> bool {
-    connector.iter().any(|item| text(item) == Some(ROUTER))
-}
-
-/// Returns whether this is an outbox connector for another database than MySQL. Earlier releases
-/// passed over MySQL's connectors, and a file must go on selecting the same one.
-fn is_preferred_to_mysql(connector: &[RawProperty]) -> bool {
+/// Returns whether the connector has the event router or outboxd's own options, or reads Cosmos DB,
+/// which needs neither.
+fn is_outbox_connector(connector: &[RawProperty]) -> bool {
+    let is_own_option = |key: &str| key.contains("outboxd.") && !key.starts_with(FACT_PREFIX);
+    let is_sign =
+        |property: &RawProperty| text(property) == Some(ROUTER) || is_own_option(&property.key);
     let class = find_class(connector).and_then(text);
-    let is_native = connector.iter().any(|it| it.key.contains("outboxd."));
-    match class.and_then(ConnectorClass::find).map(|it| it.database) {
-        Some(DatabaseKind::MySql) => false,
-        Some(DatabaseKind::Cosmos) => true,
-        _ => has_router(connector) || is_native,
-    }
+    let class = class.and_then(ConnectorClass::find);
+    let is_cosmos = class.is_some_and(|class| matches!(class.database, DatabaseKind::Cosmos));
+    is_cosmos || connector.iter().any(is_sign)
 }
 
 fn find_class(connector: &[RawProperty]) -> Option<&RawProperty> {
@@ -218,7 +214,11 @@ mod tests {
             select_connector(all.clone(), &BTreeMap::new(), selector)
                 .map(|properties| name(&properties).unwrap().to_owned())
         };
-        assert_eq!(select(&all, None).as_deref(), Ok("orders"));
+        let error = select(&all, None).unwrap_err();
+        assert!(error.message.contains("multiple connectors"), "{error:?}");
+        let mut without_shop = all.clone();
+        without_shop.remove(3);
+        assert_eq!(select(&without_shop, None).as_deref(), Ok("orders"));
         assert_eq!(select(&all, Some("plain")).as_deref(), Ok("plain"));
         assert_eq!(select(&all, Some("shop")).as_deref(), Ok("shop"));
         let mut without_orders = all.clone();
