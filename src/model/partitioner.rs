@@ -48,19 +48,11 @@ impl Partitioner {
     pub(crate) fn partition_of(self, key: &[u8], partitions: u32) -> Option<u32> {
         let hash = match self {
             Self::Java => murmur2(key) & 0x7fff_ffff,
-            Self::Librdkafka => crc32(key),
+            Self::Librdkafka => crc32fast::hash(key),
             Self::Fnv1a => fnv1a(key).cast_signed().unsigned_abs(),
         };
         hash.checked_rem(partitions)
     }
-}
-
-/// Computes the checksum of IEEE 802.3 bit by bit, which is fast enough for keys.
-fn crc32(data: &[u8]) -> u32 {
-    const POLYNOMIAL: u32 = 0xedb8_8320;
-    let shift = |crc: u32, _| (crc >> 1) ^ ((crc & 1) * POLYNOMIAL);
-    let add = |crc: u32, byte: &u8| (0..8).fold(crc ^ u32::from(*byte), shift);
-    !data.iter().fold(u32::MAX, add)
 }
 
 fn fnv1a(data: &[u8]) -> u32 {
