@@ -1,6 +1,7 @@
 //! Selects the proxy for a URL from the environment.
 //!
-//! ureq's default applies the first variable that is set to every URL, whatever its scheme.
+//! ureq's `Proxy::try_from_env` would send requests to the wrong proxy: it applies the first
+//! variable that is set to every URL, whatever its scheme.
 
 use ureq::http::Uri;
 use ureq::{Proxy, ProxyProtocol};
@@ -11,24 +12,47 @@ pub(crate) fn proxy_for(url: &str) -> Option<Proxy> {
     select(url, |name| std::env::var(name).ok())
 }
 
+/// Like [`proxy_for`], but leaves it to the agent to apply `NO_PROXY` to each request. An agent may
+/// reach other hosts than that of `url`, such as the regions of a Cosmos DB account.
+pub(crate) fn proxy_for_agent(url: &str) -> Option<Proxy> {
+    select_by_scheme(&url.parse().ok()?, |name| std::env::var(name).ok())
+}
+
 fn select(url: &str, variable: impl Fn(&str) -> Option<String>) -> Option<Proxy> {
+    let uri: Uri = url.parse().ok()?;
+    select_by_scheme(&uri, variable).filter(|proxy| !proxy.is_no_proxy(&uri))
+}
+
+/// Returns the proxy for the URI's scheme, with the exceptions in `NO_PROXY`.
+fn select_by_scheme(uri: &Uri, variable: impl Fn(&str) -> Option<String>) -> Option<Proxy> {
     let get = |prefix: &str| {
         let name = format!("{prefix}_proxy");
         let names = [name.to_uppercase(), name];
         (names.iter()).find_map(|name| variable(name).filter(|it| !it.trim().is_empty()))
     };
-    let uri: Uri = url.parse().ok()?;
     let proxy = get(uri.scheme_str()?).or_else(|| get("all"))?;
     let proxy = Proxy::new(proxy.trim()).ok()?;
-    let mut exceptions = Proxy::builder(ProxyProtocol::Http);
+    // SOCKS is not compiled in, and ureq panics if it is asked for.
+    if !matches!(proxy.protocol(), ProxyProtocol::Http | ProxyProtocol::Https) {
+        return None;
+    }
+
+    // Only a builder takes exceptions.
+    let mut builder = Proxy::builder(proxy.protocol())
+        .host(proxy.host())
+        .port(proxy.port());
+    if let Some(username) = proxy.username() {
+        builder = builder.username(username);
+    }
+    if let Some(password) = proxy.password() {
+        builder = builder.password(password);
+    }
     for host in get("no").unwrap_or_default().split(',').map(str::trim) {
         if !host.is_empty() {
-            exceptions = exceptions.no_proxy(host).no_proxy(&format!(".{host}"));
+            builder = builder.no_proxy(host).no_proxy(&format!(".{host}"));
         }
     }
-    // SOCKS is not compiled in, and ureq panics if it is asked for.
-    let is_supported = matches!(proxy.protocol(), ProxyProtocol::Http | ProxyProtocol::Https);
-    (is_supported && !exceptions.build().ok()?.is_no_proxy(&uri)).then_some(proxy)
+    builder.build().ok()
 }
 
 #[cfg(test)]
@@ -56,5 +80,25 @@ mod tests {
             let hosts = ["http://r.example:8081", "https://r.example"].map(host);
             assert_eq!(hosts, expected, "{variables}");
         }
+    }
+
+    #[test]
+    fn proxy_of_an_agent_keeps_its_login_and_exceptions() {
+        let variable = |name: &str| match name {
+            "HTTPS_PROXY" => Some("http://user:p%40ss@p:3128".to_owned()),
+            "NO_PROXY" => Some("account.example".to_owned()),
+            _ => None,
+        };
+        let account = Uri::from_static("https://account.example");
+        let region = Uri::from_static("https://account-west.example");
+
+        let proxy = select_by_scheme(&account, variable).unwrap();
+        assert_eq!((proxy.host(), proxy.port()), ("p", 3128));
+        assert_eq!(
+            (proxy.username(), proxy.password()),
+            (Some("user"), Some("p@ss"))
+        );
+        assert!(proxy.is_no_proxy(&account));
+        assert!(!proxy.is_no_proxy(&region));
     }
 }

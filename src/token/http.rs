@@ -53,13 +53,8 @@ pub(crate) fn agent_config(url: &str, timeout: Duration, connections: usize) -> 
 }
 
 fn build_config(url: &str, timeout: Duration, connections: usize, authorities: &str) -> Config {
-    // Installations may rely on `HTTP_PROXY` for https URLs, which ureq's default applies to them.
-    let proxy = match url.starts_with("https:") {
-        true => ureq::Proxy::try_from_env(),
-        false => tls::proxy_for(url),
-    };
     Agent::config_builder()
-        .proxy(proxy)
+        .proxy(tls::proxy_for_agent(url))
         .timeout_global(Some(timeout))
         .max_idle_connections(connections)
         .max_idle_connections_per_host(connections)
