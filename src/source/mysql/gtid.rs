@@ -34,7 +34,8 @@ pub(crate) struct Run {
 }
 
 /// A set of GTIDs, which may have holes. Neither cloning it nor adding the next transaction of the
-/// same origin allocates memory.
+/// same origin allocates memory. With rangemap, each clone of a position would copy a tree, and
+/// avoiding that takes more code than the crate saves.
 #[derive(Clone, Default)]
 pub(crate) struct GtidSet {
     /// Sorted, and neither overlapping nor adjacent.

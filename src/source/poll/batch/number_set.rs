@@ -1,24 +1,17 @@
 //! A set of mostly consecutive numbers.
 
-use std::collections::BTreeMap;
+use rangemap::RangeInclusiveSet;
 
 /// A set of row numbers. Most are consecutive, so only the first and last of each run are stored.
 #[derive(Debug, Default)]
 pub(super) struct NumberSet {
-    runs: BTreeMap<i64, i64>,
+    runs: RangeInclusiveSet<i64>,
     count: usize,
 }
 
 impl NumberSet {
-    /// Returns the run that contains this number.
-    fn run(&self, number: i64) -> Option<(i64, i64)> {
-        let run = self.runs.range(..=number).next_back();
-        run.map(|(first, last)| (*first, *last))
-            .filter(|(_, last)| number <= *last)
-    }
-
     pub(super) fn contains(&self, number: i64) -> bool {
-        self.run(number).is_some()
+        self.runs.contains(&number)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -27,41 +20,21 @@ impl NumberSet {
 
     /// Returns the first and last number of each run that has at least the given length.
     pub(super) fn runs_with_min_len(&self, min_len: u64) -> impl Iterator<Item = (i64, i64)> {
-        let runs = self.runs.iter().map(|(first, last)| (*first, *last));
+        let runs = self.runs.iter().map(|run| (*run.start(), *run.end()));
         runs.filter(move |(first, last)| first.abs_diff(*last) >= min_len - 1)
     }
 
     pub(super) fn insert(&mut self, number: i64) {
-        // Fast path: the number almost always extends the last run.
-        if let Some(mut last) = self.runs.last_entry()
-            && last.get().checked_add(1) == Some(number)
-        {
-            last.insert(number);
+        if !self.contains(number) {
+            self.runs.insert(number..=number);
             self.count += 1;
-            return;
         }
-        if self.contains(number) {
-            return;
-        }
-        self.count += 1;
-        let before = number.checked_sub(1).and_then(|before| self.run(before));
-        let after = number.checked_add(1);
-        let last = after.and_then(|after| self.runs.remove(&after));
-        let first = before.map_or(number, |(first, _)| first);
-        self.runs.insert(first, last.unwrap_or(number));
     }
 
     pub(super) fn remove(&mut self, number: i64) {
-        let Some((first, last)) = self.run(number) else {
-            return;
-        };
-        self.count -= 1;
-        self.runs.remove(&first);
-        if first < number {
-            self.runs.insert(first, number - 1);
-        }
-        if number < last {
-            self.runs.insert(number + 1, last);
+        if self.contains(number) {
+            self.runs.remove(number..=number);
+            self.count -= 1;
         }
     }
 }
