@@ -4,7 +4,8 @@
 //! final. The lenient readers accept almost any text, so they need more evidence after a failure.
 
 use super::document::{CandidateFile, Diagnostic, Document, FormatReader};
-use super::{env_file, json, manifest, pairs, properties, script, unsupported};
+use super::{env_file, json, manifest, properties, script};
+use crate::config::text::has_invalid_byte;
 
 type Predicate = fn(&CandidateFile<'_>) -> bool;
 
@@ -17,20 +18,13 @@ struct Reader {
 }
 
 /// The format readers, in the order they are tried. `.properties` is the last resort.
-const READERS: [Reader; 9] = [
+const READERS: [Reader; 6] = [
     reader(script::read_markdown, always, always),
-    reader(unsupported::read_wrapper, always, always),
     reader(read_manifest, starts_like_yaml, always),
     reader(script::read, always, is_not_manifest),
     reader(json::read, starts_like_json, always),
     reader(env_file::read, never, always),
     reader(script::read_variables, always, is_shell_script),
-    reader(pairs::read, always, is_source_code),
-    reader(unsupported::read, always, has_no_connector),
-];
-
-const SOURCE_EXTENSIONS: [&str; 13] = [
-    "cs", "go", "hcl", "java", "js", "ksql", "kt", "ps1", "py", "rb", "sql", "tf", "ts",
 ];
 
 const fn reader(read: FormatReader, is_likely: Predicate, is_fallback: Predicate) -> Reader {
@@ -41,8 +35,7 @@ const fn reader(read: FormatReader, is_likely: Predicate, is_fallback: Predicate
     }
 }
 
-/// Parses the input with the first reader that accepts it. Only `.properties` files may contain
-/// lines that are not valid UTF-8.
+/// Parses the input with the first reader that accepts it.
 ///
 /// # Errors
 /// Fails with the error of the likeliest reader if all fail.
@@ -54,7 +47,7 @@ pub(super) fn parse_document(input: &CandidateFile<'_>) -> Result<Document, Diag
         }
         match (reader.read)(input) {
             None => {}
-            Some(Ok(document)) => return check_encoding(input).map(|()| document),
+            Some(Ok(document)) => return Ok(document),
             Some(Err(error)) => {
                 let is_likely = (reader.is_likely)(input);
                 if failure
@@ -67,7 +60,7 @@ pub(super) fn parse_document(input: &CandidateFile<'_>) -> Result<Document, Diag
         }
     }
     match failure {
-        Some((error, _)) if !is_properties(input) => check_encoding(input).and(Err(error)),
+        Some((error, _)) if !is_properties(input) => Err(blame_encoding(input, error)),
         _ => properties::read(input),
     }
 }
@@ -76,12 +69,18 @@ fn read_manifest(input: &CandidateFile<'_>) -> Option<Result<Document, Diagnosti
     manifest::read(input, parse_document)
 }
 
-fn check_encoding(input: &CandidateFile<'_>) -> Result<(), Diagnostic> {
-    let message = "this line is not valid UTF-8; the file may use an encoding such as Windows-1252";
-    match input.first_non_utf8_line {
-        Some(line) => Err(Diagnostic::new(line, message, "save the file as UTF-8")),
-        None => Ok(()),
+/// Returns the error's real cause if that is an invalid byte, such as a no-break space or a
+/// typographic quote in Windows-1252. A parser may notice one only on the next line.
+fn blame_encoding(input: &CandidateFile<'_>, error: Diagnostic) -> Diagnostic {
+    let lines = (1..).zip(input.text.lines());
+    let nearby = lines.take(error.line).skip(error.line.saturating_sub(2));
+    for (number, line) in nearby {
+        let before_comment = line.split('#').next().unwrap_or_default();
+        if has_invalid_byte(before_comment) {
+            return Diagnostic::invalid_byte(number);
+        }
     }
+    error
 }
 
 fn always(_: &CandidateFile<'_>) -> bool {
@@ -90,10 +89,6 @@ fn always(_: &CandidateFile<'_>) -> bool {
 
 fn never(_: &CandidateFile<'_>) -> bool {
     false
-}
-
-fn has_no_connector(input: &CandidateFile<'_>) -> bool {
-    !input.text.contains("connector.class")
 }
 
 fn starts_like_json(input: &CandidateFile<'_>) -> bool {
@@ -120,12 +115,6 @@ fn is_not_manifest(input: &CandidateFile<'_>) -> bool {
 
 fn is_shell_script(input: &CandidateFile<'_>) -> bool {
     !starts_like_yaml(input) && !starts_like_json(input) && !input.text.contains("```")
-}
-
-/// Returns whether the file is a program. Elsewhere, reading line by line would hide broken JSON.
-fn is_source_code(input: &CandidateFile<'_>) -> bool {
-    let extension = input.path.extension().and_then(|it| it.to_str());
-    extension.is_some_and(|extension| SOURCE_EXTENSIONS.contains(&extension))
 }
 
 /// Returns whether nearly all entries are unindented `dotted.key=value` lines.

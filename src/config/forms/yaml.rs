@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use granit_parser::{Event, Parser, ScalarStyle, Span, Tag};
 
 use crate::config::limits::{Limit, MAX_BYTES, MAX_DEPTH, MAX_PARTS};
-use crate::config::text::is_invisible;
+use crate::config::text::{ENCODING_FIX, INVALID_UTF8, has_invalid_byte, is_invisible};
 
 mod scalar;
 
@@ -49,6 +49,7 @@ pub(super) struct Pair {
 pub(super) enum YamlError {
     Syntax { line: usize, message: String },
     Limit { line: usize, limit: Limit },
+    InvalidByte { line: usize },
 }
 
 impl std::fmt::Display for YamlError {
@@ -56,6 +57,7 @@ impl std::fmt::Display for YamlError {
         match self {
             Self::Syntax { line, message } => write!(f, "line {line}: {message}"),
             Self::Limit { line, limit } => write!(f, "line {line}: {limit}"),
+            Self::InvalidByte { line } => write!(f, "line {line}: {INVALID_UTF8}; {ENCODING_FIX}"),
         }
     }
 }
@@ -118,28 +120,6 @@ impl YamlNode {
     /// Returns whether the node is a map or a list.
     pub(super) fn is_nested(&self) -> bool {
         self.scalar().is_none()
-    }
-
-    /// Replaces each scalar value for which `replace` returns `Some`.
-    pub(super) fn map_scalars(
-        mut self,
-        replace: &impl Fn(&YamlScalar) -> Option<YamlScalar>,
-    ) -> Self {
-        self.content = match self.content {
-            Content::Scalar(scalar) => Content::Scalar(replace(&scalar).unwrap_or(scalar)),
-            Content::List(items) => {
-                let items = items.into_iter();
-                Content::List(items.map(|item| item.map_scalars(replace)).collect())
-            }
-            Content::Map(mut pairs) => {
-                for pair in &mut pairs {
-                    let node = std::mem::take(&mut pair.node);
-                    pair.node = node.map_scalars(replace);
-                }
-                Content::Map(pairs)
-            }
-        };
-        self
     }
 
     fn size(&self) -> Size {
@@ -210,7 +190,13 @@ impl Builder {
                 ..
             } => {
                 self.count(Size::of(&value), line)?;
-                let content = Content::Scalar(scalar(value, style, tag.as_deref()));
+                let scalar = scalar(value, style, tag.as_deref());
+                // An invalid byte can move a key to a level that nothing reads. A block may be a
+                // file with comments of its own, so its properties are checked once they are read.
+                if !scalar.is_block() && has_invalid_byte(scalar.text()) {
+                    return Err(YamlError::InvalidByte { line });
+                }
+                let content = Content::Scalar(scalar);
                 self.complete(YamlNode { line, content }, anchor_id)
             }
             Event::Alias { anchor_id, .. } => {
