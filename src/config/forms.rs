@@ -13,15 +13,13 @@ mod expression;
 mod file;
 mod json;
 mod manifest;
-mod pairs;
 pub mod properties;
 mod readers;
 mod script;
 mod server;
 mod shell;
-mod size;
 mod text;
-mod unsupported;
+mod validation;
 mod variables;
 mod worker;
 mod yaml;
@@ -149,7 +147,8 @@ pub(super) fn connector(
     let file = File::new(path, Layer::Connector);
     let mut document = file.read(environment, report)?;
     let properties = file.select_connector(&mut document, report)?;
-    if let Some(error) = choice::check_worker_file(&properties) {
+    let error = choice::check_worker_file(&properties);
+    if let Some(error) = error.or_else(|| choice::check_unrelated_file(&properties)) {
         file.report_error(error, report);
         return None;
     }
@@ -210,11 +209,11 @@ pub(super) fn worker_variables(environment: &Environment, report: &mut ConfigRep
 
 /// Parses `bytes` as a configuration file and returns each key with its line number. On error,
 /// returns the offending line number, where 0 refers to the whole file.
+#[cfg(feature = "internals")]
 pub fn parse_keys(bytes: Vec<u8>) -> Result<Vec<(String, usize)>, usize> {
-    let text = text::from_bytes(bytes).map_err(|error| error.line)?;
+    let text = text::from_bytes(&bytes).map_err(|error| error.line)?;
     let document = parse_document(&CandidateFile {
-        text: &text.content,
-        first_non_utf8_line: text.first_non_utf8_line,
+        text: &text,
         path: Path::new("-"),
         environment: &Environment::default(),
     });
@@ -230,5 +229,5 @@ pub fn parse_keys(bytes: Vec<u8>) -> Result<Vec<(String, usize)>, usize> {
 
 /// Returns whether the file is a text file that mentions a PostgreSQL connector.
 pub fn mentions_connector(path: &Path) -> bool {
-    text::read_file(path).is_ok_and(|text| text.content.contains("PostgresConnector"))
+    text::read_file(path).is_ok_and(|text| text.contains("PostgresConnector"))
 }

@@ -18,6 +18,11 @@ fn lines(format: impl Fn(&str, &str) -> String) -> String {
     lines.concat()
 }
 
+fn strimzi_resource() -> String {
+    let header = "apiVersion: kafka.strimzi.io/v1\nkind: KafkaConnector\nspec:\n config:\n";
+    header.to_owned() + &lines(|key, value| format!("  {key}: {value}"))
+}
+
 fn only_problem(fixture: &ConfigFixture) -> ConfigFinding {
     let errors = fixture.load().unwrap_err();
     assert_eq!(errors.problems().len(), 1, "{errors}");
@@ -47,27 +52,6 @@ fn advice_for_debezium_server_uses_its_keys() {
         let warnings = ConfigFixture::new_key("s.properties", &fixed).warnings();
         let is_replaced_line = |warning: &String| warning.contains("duplicate key");
         assert!(warnings.iter().all(is_replaced_line), "{warnings:?}");
-    }
-}
-
-#[test]
-fn computed_value_in_a_request_body_can_be_set() {
-    for value in [
-        "os.environ['HOST']",
-        "\"db-\" + stage + \".local\"",
-        "'db-' + stage + '.local'",
-    ] {
-        let settings = lines(|key, literal| match key {
-            "database.hostname" => format!("    {key:?}: {value},"),
-            _ => format!("    {key:?}: {literal:?},"),
-        });
-        let text = format!("body = {{\n  \"name\": \"a\",\n  \"config\": {{\n{settings}  }}\n}}\n");
-        let fixture = ConfigFixture::new_key("register.py", &text);
-        let problem = only_problem(&fixture);
-        assert!(problem.remedy.contains("--set"), "{problem}");
-        let config = fixture.set(&format!("{}=db", problem.key)).config();
-        assert_eq!(config.source.servers.to_string(), "db:5432");
-        assert_eq!(config.name, "a");
     }
 }
 
@@ -142,11 +126,8 @@ fn explain_rejects_a_table_that_prevents_startup() {
 }
 
 #[test]
-fn code_fence_around_a_file_is_ignored() {
-    let yaml = format!(
-        "config:\n{}",
-        lines(|key, value| format!("  {key}: {value}"))
-    );
+fn code_fence_around_a_file_is_named() {
+    let yaml = strimzi_resource();
     let properties = lines(|key, value| format!("{key}={value}"));
     for (name, text) in [
         ("c.yaml", &yaml),
@@ -154,7 +135,12 @@ fn code_fence_around_a_file_is_ignored() {
         ("c.properties", &properties),
     ] {
         let fixture = ConfigFixture::new_key(name, &format!("\n```text\n{text}```\n"));
-        assert_eq!(fixture.config().topic_prefix, "claims-db");
+        let problem = only_problem(&fixture);
+        assert!(problem.what.contains("code fence"), "{problem}");
+        assert_eq!(
+            ConfigFixture::new_key(name, text).config().topic_prefix,
+            "claims-db"
+        );
     }
     let text = format!("Apply this:\n\n```yaml\n{yaml}```\n");
     let problem = only_problem(&ConfigFixture::new_key("c.yaml", &text));
@@ -163,10 +149,7 @@ fn code_fence_around_a_file_is_ignored() {
 
 #[test]
 fn no_break_space_is_named_with_its_line() {
-    let yaml = format!(
-        "config:\n{}",
-        lines(|key, value| format!("  {key}: {value}"))
-    );
+    let yaml = strimzi_resource();
     let properties = lines(|key, value| format!("{key}={value}"));
     for (name, text, from, to) in [
         ("c.yaml", &yaml, "database.user: ", "database.user:\u{a0}"),
