@@ -80,6 +80,8 @@ pub(crate) use large_objects::{LargeObjectColumn, SuspectedNumber};
 pub(crate) use message::EventMessage;
 pub(crate) use pipeline::Pipeline;
 pub(crate) use position::{Position, SnapshotMarker};
+#[cfg(test)]
+pub(crate) use problem::TableProblem;
 pub(crate) use problem::TranslationFailure;
 pub use problem::{EventProblem, TableError, TranslateError};
 pub(crate) use record::TranslatedRecord;

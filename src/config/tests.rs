@@ -53,6 +53,7 @@ use std::path::{Path, PathBuf};
 use secrecy::ExposeSecret;
 use tempfile::TempDir;
 
+use super::origin::Layer;
 use super::*;
 use crate::convert::{Converter, DecimalFormat, Role};
 use crate::model::TableName;

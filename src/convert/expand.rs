@@ -109,6 +109,17 @@ pub(crate) struct Expanded<'t> {
 pub(crate) const STACK_BYTES: usize = 8 * 1024 * 1024;
 
 impl Expansion {
+    /// Expands a JSON object into a schema and a value, without any limit.
+    #[cfg(test)]
+    pub(crate) fn expand(&self, text: &str) -> Result<(Schema, super::Data), ExpansionError> {
+        let expanded = self.read(text, ExpansionLimit::for_records(Some(usize::MAX)));
+        let tree = expanded.and_then(|expanded| Ok(expanded.to_tree(Some("payload"))?));
+        tree.map_err(|failure| match failure {
+            ExpansionFailure::Unsuitable(reason) => reason,
+            ExpansionFailure::Oversized(_) => ExpansionError::NoJson,
+        })
+    }
+
     /// Like [`Self::read`], but accepts any valid JSON unless the converter needs a schema.
     pub(crate) fn read_for(
         self,

@@ -12,7 +12,7 @@ mod work_table;
 
 pub use facts::{ColumnFacts, TableFacts};
 pub(crate) use facts::{TypeName, TypeNames, TypeVariant, UserType};
-pub use filter::{TableFilter, TableFilterError, UnmatchedEntry};
+pub use filter::{TableFilter, UnmatchedEntry};
 pub(crate) use later_columns::{ColumnMigrations, LaterColumns};
 pub(crate) use mapping::{MappingOptions, StateOptions};
 pub(crate) use narrowing::{SnapshotNarrowing, SnapshotQuery};

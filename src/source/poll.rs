@@ -56,17 +56,17 @@ pub use held::HeldRows;
 pub use interface::RequestCharge;
 pub(in crate::source) use listing::Listing;
 pub(crate) use mapped::Mapped;
-#[cfg(test)]
-pub(in crate::source) use mapping::tests;
 pub(in crate::source) use mapping::{
-    AssignedValue, ColumnProperties, ColumnZone, ProcessedKind, SqlCondition, TimeColumn,
-    Transition, ZoneBasis, fit_reason, state_columns,
+    AssignedValue, ColumnProperties, ColumnZone, SqlCondition, TimeColumn, Transition, ZoneBasis,
+    fit_reason, state_columns,
 };
 pub(crate) use mapping::{
     ColumnRole, ColumnUse, DoubtfulRow, Evaluated, NewRow, Rehearsal, Requirement, TimeFault,
     TimeTest, is_claimed_status,
 };
 pub use mapping::{EventColumns, TableMapping};
+#[cfg(test)]
+pub(in crate::source) use mapping::{ProcessedKind, tests};
 pub(crate) use narrowing::Narrowing;
 pub use options::{Instances, Keep, OnRefusal, Polling, QueueColumns, QueueOptions};
 pub(crate) use peer::Peer;

@@ -13,10 +13,10 @@ use std::path::Path;
 
 use super::mapping::tests::{parse_settings, parse_table};
 use super::{
-    DeadSelection, EventColumns, HeldRows, KeySource, ReadRequest, Rejection, RowHandle, RowId,
-    RowSet, Share, Sharing, TableMapping,
+    DeadSelection, EventColumns, HeldRows, ReadRequest, Rejection, RowHandle, RowId, RowSet, Share,
+    Sharing, TableMapping,
 };
-use crate::model::{DatabaseKind, JsonPath};
+use crate::model::{DatabaseKind, JsonPath, KeySource};
 
 const NUMBERED: &str = "id int key, k text null, payload text";
 const UNNUMBERED: &str = "id uuid key, k text null, payload text";

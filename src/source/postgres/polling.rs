@@ -502,7 +502,7 @@ mod tests {
             database: Database::recording().await,
             options: Mapped {
                 options: SourceOptions::example(),
-                mapping: MappingOptions::default(),
+                mapping: crate::model::MappingOptions::default(),
             },
             shutdown_watch: Mutex::default(),
             matched_tables: tokio::sync::Mutex::default(),
