@@ -106,10 +106,11 @@ pub(crate) use large_objects::LargeObjects;
 pub(crate) use lateness::{BacklogSample, BacklogTrend, OldestEvent, is_late};
 pub(crate) use log_ends::LogEnds;
 pub use lsn::{Confirmed, ConfirmedLsn, Lsn};
+#[cfg(any(test, feature = "internals"))]
+pub use name::MAX_TOPIC_BYTES;
 pub(crate) use name::Naming;
 pub use name::{
-    InvalidName, MAX_IDENTIFIER_BYTES, MAX_TOPIC_BYTES, PublicationName, SlotName, TableName,
-    TopicName,
+    InvalidName, MAX_IDENTIFIER_BYTES, PublicationName, SlotName, TableName, TopicName,
 };
 pub(crate) use name_list::{MAX_LISTED_NAMES, list_names};
 pub use outbox::Outbox;

@@ -44,6 +44,7 @@ pub use audit::{Audit, Counts, MissingEvent, Whereabouts, WrittenRow};
 pub(crate) use audit::{AuditProgress, AvroValues};
 pub(crate) use audit::{EventSearch, EventState, LocatedEvent, LogHistory};
 pub(crate) use changes::{ChangeSkipError, ChangeSkipRequest, skip_changes};
+#[cfg(any(test, feature = "internals"))]
 pub use delivery::ack;
 pub(crate) use delivery::exactly_once::Guarantee;
 pub use error::EventError;

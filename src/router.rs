@@ -40,7 +40,9 @@ pub(crate) use expression::{
 pub(crate) use message::{ComputedColumn, MessageId, MessageKey, MessageOptions, RoutingKey};
 pub use options::{MissingColumn, OnUpdate, Options};
 pub(crate) use outline::{Outline, ValueKind};
-pub use placement::{Place, Placement, PlacementError, parse_placements};
+#[cfg(any(test, feature = "internals"))]
+pub use placement::PlacementError;
+pub use placement::{Place, Placement, parse_placements};
 pub use plan::{ID_HEADER, Plan, PlanError};
 pub(crate) use record::{ConnectRecord, ENVELOPE_SUFFIX, Part, RecordHeader};
 pub(crate) use reshape::Reshape;

@@ -34,8 +34,10 @@ use super::report::ConfigReport;
 use crate::model::SubmittedConfig;
 use crate::spelling::Syntax;
 pub(super) use container::FACT_PREFIX;
+#[cfg(feature = "internals")]
 use document::CandidateFile;
 use file::{File, WorkerInput};
+#[cfg(feature = "internals")]
 use readers::parse_document;
 
 /// The path used for a connector that is configured only through environment variables.

@@ -30,7 +30,6 @@ mod write_order;
 pub use crate::model::{
     IgnoreReason, TableFacts, TableFilter, TableKind, TableSelection, UnmatchedEntry,
 };
-// Types shared by all sources, re-exported because earlier releases exposed them at this path.
 pub use crate::source::poll::{Keep, QueueColumns, QueueOptions};
 pub use crate::source::table::{
     CapturedTable, DeliveredRows, Generated, OutboxColumn, OutboxFacts, Partition, RowCondition,

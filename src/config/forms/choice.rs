@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::container::FACT_PREFIX;
 use super::document::{Diagnostic, DocumentValue, RawProperty};
+use crate::config::text::is_invisible;
 use crate::model::{ConnectorClass, DatabaseKind};
 
 const CLASS_KEYS: [&str; 2] = ["connector.class", "debezium.source.connector.class"];
@@ -146,7 +147,10 @@ pub(super) fn check_unrelated_file(properties: &[RawProperty]) -> Option<Diagnos
     let is_dotted = |key: &str| key.contains('.') && key.chars().all(is_key_char);
     let is_undotted_option = |key: &str| ["name", "transforms", "predicates"].contains(&key);
 
-    let mut keys = properties.iter().map(|property| property.key.as_str());
+    // An invisible character has a message of its own.
+    let mut keys = properties
+        .iter()
+        .map(|property| property.key.trim_matches(is_invisible));
     if keys.clone().any(is_dotted) || keys.all(is_undotted_option) {
         return None;
     }

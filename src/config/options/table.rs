@@ -294,7 +294,7 @@ pub(in crate::config) static MESSAGE_DECODER: OptionRow = connector(
 pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     // General connector settings.
     connector("name", "", ALL, Honoured, "Name of the connector. Defaults to the name of the configuration file."),
-    connector("connector.class", "", ALL, Honoured, "Connector class: Postgres, MySql, SqlServer, MariaDb (only for polling), or CosmosOptions for Azure Cosmos DB. The full names work too: io.debezium.connector.postgresql.PostgresConnector, io.debezium.connector.mysql.MySqlConnector, io.debezium.connector.sqlserver.SqlServerConnector, io.debezium.connector.mariadb.MariaDbConnector and com.azure.cosmos.kafka.connect.CosmosSourceConnector."),
+    connector("connector.class", "", ALL, Honoured, "Connector class: Postgres, MySql, SqlServer, MariaDb (only for polling), or CosmosSource for Azure Cosmos DB. The full names work too: io.debezium.connector.postgresql.PostgresConnector, io.debezium.connector.mysql.MySqlConnector, io.debezium.connector.sqlserver.SqlServerConnector, io.debezium.connector.mariadb.MariaDbConnector and com.azure.cosmos.kafka.connect.CosmosSourceConnector."),
     connector("connector.plugin.version", "", ALL, NoEffect("outboxd does not load plug-ins, so there is no version to select"), "Version of the connector plug-in that Kafka Connect loads."),
     connector("tasks.max", "1", ALL, NoEffect("a connector always runs as a single task"), "Maximum number of tasks for the connector."),
     connector("tasks.max.enforce", "true", ALL, NoEffect("a connector always runs as a single task"), "Whether Kafka Connect rejects a connector that creates more than tasks.max tasks."),

@@ -124,8 +124,8 @@ impl EventDocument {
         self.values.get(column)?.as_deref()
     }
 
-    /// Returns the key by which the event blocks others, as the polling loop determines it. The
-    /// released API has no `columns`, and uses the partition key.
+    /// Returns the key by which the event blocks others, as the polling loop determines it. Without
+    /// `columns`, that is the partition key.
     pub(super) fn record_key(&self, columns: Option<&EventColumns>) -> Option<Cow<'_, str>> {
         match columns {
             Some(columns) => columns.key_source.extract(self.value(columns.key_index)),

@@ -29,7 +29,9 @@ use crate::source::mysql::login;
 use crate::source::mysql::options::MySqlOptions;
 use decoder::{Decoder, DecoderState};
 pub(crate) use omission::Interest;
-use packets::{BUFFER_BYTES, Packets};
+use packets::BUFFER_BYTES;
+#[cfg(any(test, feature = "internals"))]
+use packets::Packets;
 use socket::{Exchange, Socket};
 
 /// Asks for checksums, and for a heartbeat after each idle second (in nanoseconds). MySQL 8.0.26

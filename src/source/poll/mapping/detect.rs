@@ -6,7 +6,9 @@ use super::{
     TimeColumn, is_integer, is_timestamp,
 };
 use crate::model::{Column, MappingOptions, TypeOid, find_common_name};
-use crate::source::poll::{DefaultRow, Keep, MappingProblem, QueueOptions, QueueProblem};
+#[cfg(feature = "internals")]
+use crate::source::poll::DefaultRow;
+use crate::source::poll::{Keep, MappingProblem, QueueOptions, QueueProblem};
 use crate::source::table::{CREATED_NAMES, Table};
 
 const ORDER_NAMES: &[&str] = &[

@@ -7,9 +7,10 @@ use super::dialect::{bracketed, quoted};
 use super::indexes::{Index, IndexAdvisor, filtered_identity_key, unique_keys};
 use super::parameters::Parameters;
 use crate::model::{Fix, MappingOptions, TableName, sql};
+#[cfg(feature = "internals")]
+use crate::source::poll::QueueProblem;
 use crate::source::poll::{
-    ColumnProperties, MappingProblem, NumberSource, QueueFacts, QueueOptions, QueueProblem,
-    TableMapping,
+    ColumnProperties, MappingProblem, NumberSource, QueueFacts, QueueOptions, TableMapping,
 };
 use crate::source::sql::ColumnDefault;
 use crate::source::sqlserver::SqlServerError;

@@ -1,4 +1,4 @@
-//! A snapshot that the previous release has begun is finished, with each place for its state.
+//! A snapshot that one release has begun is finished by the other, with each place for its state.
 
 use super::Release;
 use crate::guarantee::deployment::{Deployment, OUTBOX, Rows};
@@ -10,8 +10,8 @@ use crate::support::services::DedicatedKafka;
 /// The aggregate type whose topic is missing at first, so that a snapshot cannot end.
 const INVOICE: &str = "invoice";
 
-async fn install(source: Box<dyn Source>, kafka: &DedicatedKafka) -> Deployment {
-    let program = Release::Previous.program();
+async fn install(source: Box<dyn Source>, kafka: &DedicatedKafka, release: Release) -> Deployment {
+    let program = release.program();
     let mut deployment = Deployment::with_broker(source, &kafka.address()).await;
     deployment.relay.setup.program = program;
     deployment.allow_duplicates();
@@ -34,9 +34,9 @@ async fn interrupt(deployment: &mut Deployment) {
     deployment.write(OUTBOX, 1, Rows::Deleted).await;
 }
 
-async fn finish(mut deployment: Deployment) {
+async fn finish(mut deployment: Deployment, release: Release) {
     deployment.create_topic(INVOICE).await;
-    deployment.relay.setup.program = Release::Current.program();
+    deployment.relay.setup.program = release.program();
     deployment.start().await;
     deployment.write(OUTBOX, 1, Rows::Kept).await;
     deployment.assert_arrived().await;
@@ -44,24 +44,33 @@ async fn finish(mut deployment: Deployment) {
     let is_quiet = |verdict: &Verdict| verdict.is_quiet().then_some(());
     deployment.relay.wait_until("nothing pages", is_quiet).await;
 
-    // The next start takes the snapshot for finished.
+    // The current release takes the snapshot for finished, whichever release has finished it.
     deployment.stop().await;
     let copies = deployment.count_copies(1);
+    deployment.relay.setup.program = Release::Current.program();
     deployment.start().await;
     deployment.write(OUTBOX, 1, Rows::Kept).await;
     deployment.assert_delivered().await;
     assert_eq!(deployment.count_copies(1), copies);
 }
 
-async fn upgrade_finishes_the_snapshot(source: Box<dyn Source>) {
+async fn hand_over(source: Box<dyn Source>, from: Release, to: Release) {
     let kafka = DedicatedKafka::shared_without_topic_creation();
-    let mut deployment = install(source, &kafka).await;
+    let mut deployment = install(source, &kafka, from).await;
     deployment.write_with_type(OUTBOX, INVOICE).await;
     deployment.write(OUTBOX, 3, Rows::Kept).await;
 
     deployment.relay.spawn();
     interrupt(&mut deployment).await;
-    finish(deployment).await;
+    finish(deployment, to).await;
+}
+
+async fn upgrade_finishes_the_snapshot(source: Box<dyn Source>) {
+    hand_over(source, Release::Previous, Release::Current).await;
+}
+
+async fn older_standby_finishes_the_snapshot(source: Box<dyn Source>) {
+    hand_over(source, Release::Current, Release::Previous).await;
 }
 
 macro_rules! with_each_store {
@@ -90,4 +99,5 @@ async fn wal(role: Role) -> Wal {
 
 with_each_store! {
     upgrade_finishes_the_snapshot,
+    older_standby_finishes_the_snapshot,
 }
