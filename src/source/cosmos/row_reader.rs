@@ -36,7 +36,6 @@ struct Scan {
 }
 
 /// These methods fail if the server rejects a request or the selection does not apply to documents.
-#[expect(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl RowReader {
     /// Creates a reader for a connected container.
     pub fn new(database: Database) -> Self {
