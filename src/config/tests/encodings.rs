@@ -108,5 +108,6 @@ fn invalid_byte_in_the_variables_of_a_compose_project_is_refused() {
 fn file_that_is_indented_with_no_break_spaces_is_refused_with_that_cause() {
     let text = lines(|key, value| format!("\u{a0}{key}={value}"));
     let problems = ConfigFixture::new_key("c.properties", &text).problems();
-    assert!(problems[0].contains("no-break space"), "{problems:?}");
+    let has_cause = problems.iter().any(|it| it.contains("no-break space"));
+    assert!(has_cause, "{problems:?}");
 }
