@@ -48,7 +48,6 @@ pub(crate) use access::{AccessSettings, BearerToken};
 pub use connect::{EventFinder, EventQuery, FoundEvent};
 pub use connector_info::ConnectorInfo;
 pub use connector_status::ConnectorStatus;
-/// Alias kept for compatibility with existing users of the crate.
 pub use control::DesiredState;
 pub use http::{ListenError, Server};
 pub use logging::{LogFormat, init, set_default_connector};

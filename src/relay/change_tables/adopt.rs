@@ -61,7 +61,8 @@ impl ChangeOffset {
 }
 
 impl ChangesAdoption {
-    /// Like [`Self::assess`], and also returns whether outboxd's position is in the offsets topic.
+    /// Inspects the change tables, the stored positions and Debezium's offset, without changing them.
+    /// Also returns whether outboxd's position is in the offsets topic.
     pub(crate) async fn assess_with_store(
         config: &SqlServerSettings,
     ) -> Result<(Self, bool), Failure> {

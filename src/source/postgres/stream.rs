@@ -118,7 +118,16 @@ impl ReplicationStream {
         matches!(error, SourceError::Server { doing, .. } if *doing == READ_OPERATION)
     }
 
-    /// Starts streaming from the slot, and shows other instances which connector reads the slot.
+    /// Opens a connection and starts streaming from the slot's confirmed position (rule R4: `0/0`
+    /// lets the server choose it). Shows other instances which connector reads the slot.
+    ///
+    /// `server` must be the server on which the slot was prepared; see [`super::Database::server`].
+    /// `wal_sender_timeout` overrides a server setting of 0, which would prevent the server from
+    /// detecting a lost client.
+    ///
+    /// # Errors
+    /// Fails if the connection fails or the server rejects the request, for example with a
+    /// retryable error because another process is using the slot.
     pub(crate) async fn start_as(
         connector: Option<&ConnectorIdentity>,
         options: &SourceOptions,

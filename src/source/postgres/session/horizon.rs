@@ -1,4 +1,4 @@
-//! Queries for the server's transaction horizon and recently written rows.
+//! Reads the server's transaction horizon.
 
 use crate::model::{Lsn, SlotName};
 use crate::source::postgres::age::age_sql;

@@ -112,7 +112,11 @@ impl Database {
         )))
     }
 
-    /// Implements [`Self::create_slot`] with only the two options that it needs.
+    /// Creates the slot and returns its start position. Waits for open transactions to finish.
+    ///
+    /// # Errors
+    /// Fails if the role lacks the privilege or no slot is free, or with a retryable error if
+    /// another session created the slot first.
     pub(crate) async fn create_named_slot(
         &self,
         slot: &SlotName,

@@ -140,7 +140,8 @@ impl ChangeLog {
         Ok(())
     }
 
-    /// Like [`Self::store`], and writes the position's details in the same transaction.
+    /// Records that all changes up to the position have been delivered, and writes the position's
+    /// details in the same transaction.
     ///
     /// Only the session with the claim calls this, so the position differs only if somebody has edited
     /// the table. The details are then written all the same, and ignored because of their LSN.
