@@ -13,7 +13,7 @@ mod oauth;
 mod refresh;
 mod response;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use secrecy::{ExposeSecret, SecretString};
@@ -96,26 +96,18 @@ impl Provider {
     /// The lifetime assumed for a token from a file or command that has no expiry time.
     const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);
 
-    /// Fetches a token. May block for several seconds. `authorities` has further CAs for an OAuth
-    /// server, in PEM format.
+    /// Fetches a token. May block for several seconds.
     ///
     /// # Errors
     /// Fails if no token can be obtained. The error never contains a secret.
-    fn fetch(&self, authorities: &str) -> Result<Token, TokenError> {
+    fn fetch(&self) -> Result<Token, TokenError> {
         match self {
             Self::Azure(azure) => azure.fetch(),
             Self::Aws(aws) => aws.fetch(),
-            Self::ClientCredentials(client) => client.fetch(authorities),
+            Self::ClientCredentials(client) => client.fetch(),
             Self::Command(command) => command.fetch(),
             Self::File(path) => {
-                let bytes = std::fs::read(path).map_err(|error| TokenError::Missing {
-                    what: format!("could not read file {} ({})", path.display(), error.kind()),
-                })?;
-                let (text, _, has_invalid_byte) = encoding_rs::UTF_8.decode(&bytes);
-                if has_invalid_byte {
-                    let what = format!("file {} is not valid UTF-8", path.display());
-                    return Err(TokenError::Missing { what });
-                }
+                let text = read_file(path).map_err(|what| TokenError::Missing { what })?;
                 response::parse_text(&text, Self::DEFAULT_LIFETIME).ok_or_else(|| {
                     TokenError::Missing {
                         what: format!("no token found in file {}", path.display()),
@@ -130,11 +122,21 @@ impl Provider {
     fn source_name(&self) -> String {
         match self {
             Self::Azure(azure) => azure.token_endpoint(),
-            Self::Aws(aws) => aws.source_name(),
+            Self::Aws(aws) => aws.credentials.source_name(),
             Self::ClientCredentials(client) => client.endpoint.clone(),
             Self::Command(command) => command.to_string(),
             Self::File(path) => path.display().to_string(),
             Self::Unsecured(_) => "outboxd itself".to_owned(),
         }
+    }
+}
+
+/// Reads a file that contains a token.
+fn read_file(path: &Path) -> Result<String, String> {
+    let bytes = std::fs::read(path)
+        .map_err(|error| format!("could not read file {} ({})", path.display(), error.kind()))?;
+    match encoding_rs::UTF_8.decode(&bytes) {
+        (text, _, false) => Ok(text.into_owned()),
+        _ => Err(format!("file {} is not valid UTF-8", path.display())),
     }
 }

@@ -7,11 +7,7 @@ use std::sync::Arc;
 pub struct Renewal<T> {
     read: Arc<ReloadFn<T>>,
     fallback: Option<Arc<FallbackFn<T>>>,
-    authorities: Option<Arc<AuthoritiesFn>>,
 }
-
-/// The function that reads a trust store, for the released settings that have no field for one.
-type AuthoritiesFn = dyn Fn() -> Option<String> + Send + Sync;
 
 /// The function that derives the settings for an alternative server or login.
 type FallbackFn<T> = dyn Fn(&T) -> T + Send + Sync;
@@ -25,7 +21,6 @@ impl<T> Renewal<T> {
         Self {
             read: Arc::new(read),
             fallback: None,
-            authorities: None,
         }
     }
 
@@ -43,20 +38,6 @@ impl<T> Renewal<T> {
         self.fallback.as_ref().map(|derive| derive(current))
     }
 
-    /// Sets the function behind [`Self::read_authorities`].
-    pub(crate) fn with_authorities(
-        mut self,
-        read: impl Fn() -> Option<String> + Send + Sync + 'static,
-    ) -> Self {
-        self.authorities = Some(Arc::new(read));
-        self
-    }
-
-    /// Reads the CAs to trust in addition to the system's, in PEM format.
-    pub(crate) fn read_authorities(&self) -> Option<String> {
-        self.authorities.as_ref().and_then(|read| read())
-    }
-
     /// Reads the current settings from their files.
     ///
     /// # Errors
@@ -72,7 +53,6 @@ impl<T> Clone for Renewal<T> {
         Self {
             read: Arc::clone(&self.read),
             fallback: self.fallback.clone(),
-            authorities: self.authorities.clone(),
         }
     }
 }

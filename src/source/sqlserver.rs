@@ -20,7 +20,9 @@ pub use changes::{CaptureInstance, CaptureProgress, ChangeLog, LogPosition};
 pub(crate) use changes::{ChangeTableSession, ChangeTableSource, ResumePoint};
 pub use connection::Session;
 pub use error::SqlServerError;
-pub use options::{ApplicationIntent, Encryption, ServerTrust, SqlServerLogin, SqlServerOptions};
+pub use options::{
+    ApplicationIntent, Encryption, JavaStore, ServerTrust, SqlServerLogin, SqlServerOptions,
+};
 pub(crate) use queue::TableUse;
 pub use queue::{Database, Locking, RowReader, ServerState, bracketed, delivered, literal, quoted};
 pub use values::{row_to_text, select_expression, to_postgres_type};

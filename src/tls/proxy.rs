@@ -37,8 +37,10 @@ fn select_by_scheme(uri: &Uri, variable: impl Fn(&str) -> Option<String>) -> Opt
         return None;
     }
 
-    // Only a builder takes exceptions.
+    // Only a builder takes exceptions. Without a tunnel, the proxy's errors would look like the
+    // server's.
     let mut builder = Proxy::builder(proxy.protocol())
+        .force_tunnel(true)
         .host(proxy.host())
         .port(proxy.port());
     if let Some(username) = proxy.username() {
@@ -50,6 +52,10 @@ fn select_by_scheme(uri: &Uri, variable: impl Fn(&str) -> Option<String>) -> Opt
     for host in get("no").unwrap_or_default().split(',').map(str::trim) {
         if !host.is_empty() {
             builder = builder.no_proxy(host).no_proxy(&format!(".{host}"));
+        }
+        // A prefix, such as `10.`.
+        if host.ends_with('.') {
+            builder = builder.no_proxy(&format!("{host}*"));
         }
     }
     builder.build().ok()

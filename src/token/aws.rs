@@ -4,24 +4,32 @@
 //! database authentication" in the RDS documentation and "IAM access control" in the MSK
 //! documentation.
 
+mod context;
 mod credentials;
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use aws_credential_types::Credentials;
-use aws_sigv4::http_request::{
-    SignableBody, SignableRequest, SignatureLocation, SigningSettings, sign,
-};
-use aws_sigv4::sign::v4;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use futures_executor::block_on;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use reqsign_aws_v4::{Credential, EMPTY_STRING_SHA256, PayloadHash, RequestSigner};
+use reqsign_core::SignRequest;
+use reqsign_core::time::Timestamp;
 use secrecy::SecretString;
+use ureq::http::Request;
 
 use super::{Token, TokenError};
 pub use credentials::{Authorization, AwsCredentials};
 
 /// The lifetime of a presigned request. This is the maximum that AWS accepts.
 const TOKEN_LIFETIME: Duration = Duration::from_secs(900);
+/// The characters that AWS's SDKs encode in a query.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 
 /// A token provider that uses the AWS credentials from the environment.
 pub struct Aws {
@@ -51,28 +59,35 @@ pub enum AwsService {
 impl Aws {
     pub(super) fn fetch(&self) -> Result<Token, TokenError> {
         let credentials = self.credentials.fetch(&self.region)?;
-        self.build_token(credentials, SystemTime::now())
+        self.build_token(credentials, Timestamp::now())
     }
 
-    fn build_token(&self, credentials: Credentials, now: SystemTime) -> Result<Token, TokenError> {
-        let expires_at =
-            (now + TOKEN_LIFETIME).min(credentials.expiry().unwrap_or(now + TOKEN_LIFETIME));
-        let (host, path, service, parameters) = match &self.service {
+    fn build_token(
+        &self,
+        mut credentials: Credential,
+        now: Timestamp,
+    ) -> Result<Token, TokenError> {
+        // The signer would refuse credentials that expire before the token's lifetime ends.
+        let lifetime_end = now + TOKEN_LIFETIME;
+        let expires_at = lifetime_end.min(credentials.expires_in.take().unwrap_or(lifetime_end));
+
+        let (url, service) = match &self.service {
             AwsService::Database { host, port, user } => {
-                let parameters = [("Action", "connect"), ("DBUser", user.as_str())];
-                let host = format!("{host}:{port}");
-                (host, "/", "rds-db", parameters.to_vec())
+                let user = utf8_percent_encode(user, RESERVED);
+                let url = format!("https://{host}:{port}/?Action=connect&DBUser={user}");
+                (url, "rds-db")
             }
             AwsService::Kafka => {
-                let parameters = [("Action", "kafka-cluster:Connect")];
                 let host = format!("kafka.{}.amazonaws.com", self.region);
-                (host, "/", "kafka-cluster", parameters.to_vec())
+                let url = format!("https://{host}/?Action=kafka-cluster%3AConnect");
+                (url, "kafka-cluster")
             }
         };
-        let mut query = form_urlencoded::Serializer::new(String::new());
-        query.extend_pairs(&parameters);
-        let url = format!("https://{host}{path}?{}", query.finish());
-        let signed_url = self.presign(&url, service, credentials, now)?;
+        let signed_url = self.presign(&url, service, &credentials, now);
+        let signed_url = signed_url.map_err(|error| TokenError::Malformed {
+            place: "AWS Signature Version 4".to_owned(),
+            why: error.to_string(),
+        })?;
         let secret = match &self.service {
             // The password is the URL without its scheme.
             AwsService::Database { .. } => signed_url.trim_start_matches("https://").to_owned(),
@@ -83,7 +98,7 @@ impl Aws {
         };
         Ok(Token {
             secret: SecretString::from(secret),
-            expires: expires_at,
+            expires: expires_at.as_system_time(),
             is_dated: true,
             principal: "outboxd".to_owned(),
         })
@@ -94,41 +109,15 @@ impl Aws {
         &self,
         url: &str,
         service: &str,
-        credentials: Credentials,
-        now: SystemTime,
-    ) -> Result<String, TokenError> {
-        let signing_error = |error: String| TokenError::Malformed {
-            place: "AWS Signature Version 4".to_owned(),
-            why: error,
-        };
-        let mut settings = SigningSettings::default();
-        settings.expires_in = Some(TOKEN_LIFETIME);
-        settings.signature_location = SignatureLocation::QueryParams;
-        let identity = credentials.into();
-        let parameters = v4::SigningParams::builder()
-            .identity(&identity)
-            .region(&self.region)
-            .name(service)
-            .time(now)
-            .settings(settings)
-            .build()
-            .map_err(|error| signing_error(error.to_string()))?
-            .into();
-        let request =
-            SignableRequest::new("GET", url, std::iter::empty(), SignableBody::Bytes(&[]))
-                .map_err(|error| signing_error(error.to_string()))?;
-        let (instructions, _) = sign(request, &parameters)
-            .map_err(|error| signing_error(error.to_string()))?
-            .into_parts();
-        let mut query = form_urlencoded::Serializer::new(String::new());
-        for (name, value) in instructions.params() {
-            query.append_pair(name, value);
-        }
-        Ok(format!("{url}&{}", query.finish()))
-    }
-
-    pub(super) fn source_name(&self) -> String {
-        format!("AWS ({})", self.credentials.source_name())
+        credentials: &Credential,
+        now: Timestamp,
+    ) -> reqsign_core::Result<String> {
+        let request = Request::get(url).extension(PayloadHash::new(EMPTY_STRING_SHA256)?);
+        let (mut request, ()) = request.body(())?.into_parts();
+        let signer = RequestSigner::new(service, &self.region).with_time(now);
+        let (context, lifetime) = (context::create(true), Some(TOKEN_LIFETIME));
+        block_on(signer.sign_request(&context, &mut request, Some(credentials), lifetime))?;
+        Ok(request.uri.to_string())
     }
 }
 
@@ -153,9 +142,36 @@ mod tests {
     fn token(service: AwsService) -> Token {
         let aws = aws(service);
         let credentials = aws.credentials.fetch(&aws.region).unwrap();
-        // 2026-12-10T00:00:00Z
-        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_796_860_800);
-        aws.build_token(credentials, now).unwrap()
+        aws.build_token(credentials, now()).unwrap()
+    }
+
+    fn now() -> Timestamp {
+        "2026-12-10T00:00:00Z".parse().unwrap()
+    }
+
+    #[test]
+    fn token_expires_with_its_credentials() {
+        let aws = aws(AwsService::Kafka);
+        let mut credentials = aws.credentials.fetch(&aws.region).unwrap();
+        let expiry = now() + Duration::from_secs(60);
+        credentials.expires_in = Some(expiry);
+
+        let token = aws.build_token(credentials, now()).unwrap();
+        assert_eq!(token.expires, expiry.as_system_time());
+    }
+
+    /// The signature is that of botocore.
+    #[test]
+    fn user_name_is_encoded() {
+        let token = token(AwsService::Database {
+            host: "db.example.eu-central-1.rds.amazonaws.com".to_owned(),
+            port: 5432,
+            user: "jo doe+x@corp".to_owned(),
+        });
+        let secret = token.secret.expose_secret();
+        let signature = "6172e5f6720f7bbdbd89d5db3442f9025c2dbd564104075b1f6cd097a149e16a";
+        assert!(secret.contains("DBUser=jo%20doe%2Bx%40corp&"), "{secret}");
+        assert!(secret.contains(signature), "{secret}");
     }
 
     /// The signature was checked against botocore's `generate_db_auth_token`.
@@ -196,5 +212,8 @@ mod tests {
             "https://kafka.eu-central-1.amazonaws.com/?Action=kafka-cluster%3AConnect&X-Amz-";
         assert!(secret.starts_with(prefix), "{secret}");
         assert!(secret.contains("&User-Agent=outboxd/"), "{secret}");
+        // As botocore signs it.
+        let signature = "d026394a5000ccbc72c6c1768a56741b2f04590d4106506603ef3ddd1d074a99";
+        assert!(secret.contains(signature), "{secret}");
     }
 }

@@ -2,12 +2,16 @@
 //!
 //! See "Microsoft identity platform and the OAuth 2.0 client credentials flow" and "How to use
 //! managed identities" in the Azure documentation.
+//!
+//! azure_identity would need more glue than it saves. It takes the endpoint of a managed identity
+//! only from the process's variables or a constant, so an HTTP adapter would have to rewrite its
+//! requests for our options and env files. It also retries for a minute on a runtime of its own.
 
 use std::path::PathBuf;
 
 use secrecy::{ExposeSecret, SecretString};
 
-use super::{Token, TokenError, http, response};
+use super::{Token, TokenError, http, read_file, response};
 
 /// A Microsoft Entra token provider.
 pub struct Azure {
@@ -64,7 +68,6 @@ const JWT_ASSERTION_TYPE: &str = "urn:ietf:params:oauth:client-assertion-type:jw
 impl Azure {
     pub(super) fn fetch(&self) -> Result<Token, TokenError> {
         let token_url = self.token_endpoint();
-        let missing_error = |what| TokenError::Missing { what };
         let response = match &self.identity {
             AzureIdentity::Secret {
                 client_id, secret, ..
@@ -87,10 +90,7 @@ impl Azure {
                 client_id, file, ..
             } => {
                 // The file is rotated externally about once an hour.
-                let assertion = std::fs::read_to_string(file).map_err(|error| {
-                    let file = file.display();
-                    missing_error(format!("could not read file {file} ({})", error.kind()))
-                })?;
+                let assertion = read_file(file).map_err(|what| TokenError::Missing { what })?;
                 let form = [
                     ("grant_type", "client_credentials"),
                     ("client_id", client_id),

@@ -25,6 +25,9 @@ pub enum TokenError {
         /// The parts of the server's message that are known to contain no secret.
         said: String,
     },
+    /// The token source has denied the identity.
+    #[error("{place} rejected the token request: {why}")]
+    Denied { place: String, why: String },
     /// The response does not contain a valid token.
     #[error("invalid token response from {place}: {why}")]
     Malformed {
@@ -42,7 +45,7 @@ impl TokenError {
     /// Returns the error's class. Only a permanent rejection is fatal.
     pub fn class(&self) -> ErrorClass {
         match self {
-            Self::Refused { passes: false, .. } => ErrorClass::Fatal,
+            Self::Refused { passes: false, .. } | Self::Denied { .. } => ErrorClass::Fatal,
             _ => ErrorClass::Retry,
         }
     }

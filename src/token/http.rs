@@ -87,21 +87,7 @@ pub(super) fn get(
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    read(source, request.call())
-}
-
-/// Sends a PUT request with an empty body.
-pub(super) fn put(
-    agent: &Agent,
-    source: &str,
-    url: &str,
-    headers: &[(&str, &str)],
-) -> Result<TokenResponse, TokenError> {
-    let mut request = agent.put(url);
-    for (name, value) in headers {
-        request = request.header(*name, *value);
-    }
-    read(source, request.send_empty())
+    read(request.call()).map_err(|error| unreachable(source, &error))
 }
 
 /// Sends a POST request with a form body.
@@ -116,23 +102,25 @@ pub(super) fn post_form(
     if let Some(authorization) = authorization {
         request = request.header("Authorization", authorization);
     }
-    read(source, request.send_form(form.iter().copied()))
+    read(request.send_form(form.iter().copied())).map_err(|error| unreachable(source, &error))
 }
 
-fn read(
-    source: &str,
-    response: Result<ureq::http::Response<ureq::Body>, ureq::Error>,
-) -> Result<TokenResponse, TokenError> {
-    let unreachable = |error: ureq::Error| TokenError::Unreachable {
+fn unreachable(source: &str, error: &ureq::Error) -> TokenError {
+    TokenError::Unreachable {
         place: source.to_owned(),
         why: error.to_string(),
-    };
-    let mut response = response.map_err(unreachable)?;
+    }
+}
+
+pub(super) fn read(
+    response: Result<ureq::http::Response<ureq::Body>, ureq::Error>,
+) -> Result<TokenResponse, ureq::Error> {
+    let mut response = response?;
     let status = response.status().as_u16();
     let body = response.body_mut().with_config().limit(MAX_RESPONSE_BYTES);
     Ok(TokenResponse {
         status,
-        body: body.read_to_string().map_err(unreachable)?,
+        body: body.read_to_string()?,
     })
 }
 

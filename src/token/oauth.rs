@@ -17,10 +17,12 @@ pub struct ClientCredentials {
     pub client_secret: SecretString,
     /// The requested scope (`sasl.oauthbearer.scope`).
     pub scope: Option<String>,
+    /// The CAs to trust in addition to the system's, in PEM format.
+    pub authorities: String,
 }
 
 impl ClientCredentials {
-    pub(super) fn fetch(&self, authorities: &str) -> Result<Token, TokenError> {
+    pub(super) fn fetch(&self) -> Result<Token, TokenError> {
         let secret = self.client_secret.expose_secret();
         let credentials = format!("{}:{secret}", self.client_id);
         let authorization = format!("Basic {}", STANDARD.encode(credentials));
@@ -29,7 +31,7 @@ impl ClientCredentials {
             form.push(("scope", scope));
         }
         let url = self.endpoint.as_str();
-        let agent = http::agent_trusting(url, authorities);
+        let agent = http::agent_trusting(url, &self.authorities);
         let response = http::post_form(&agent, url, url, Some(&authorization), &form)?;
         response::parse_response(url, &response, &[])
     }

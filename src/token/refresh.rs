@@ -197,12 +197,12 @@ impl TokensInner {
 
     fn fetch(&self) -> Result<Token, TokenError> {
         let Some(renewal) = &self.renewal else {
-            return self.provider.fetch("");
+            return self.provider.fetch();
         };
         let provider = renewal.read(&self.provider);
         provider
             .map_err(|reason| TokenError::Missing { what: reason })?
-            .fetch(&renewal.read_authorities().unwrap_or_default())
+            .fetch()
     }
 }
 

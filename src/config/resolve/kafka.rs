@@ -65,14 +65,12 @@ pub(super) fn options(
         })
     };
     let tokens = client.tokens.map(|provider| {
-        let reload_trust = reload.clone();
-        let authorities = move || reload_trust().ok()?.endpoint_authorities;
         let reload = reload.clone();
         let renewal = Renewal::new(move |_| {
             let tokens = reload()?.tokens;
             tokens.ok_or_else(|| "a token source is no longer configured".to_owned())
         });
-        Tokens::new(provider, Some(renewal.with_authorities(authorities)))
+        Tokens::new(provider, Some(renewal))
     });
 
     let admin = if client.is_event_hubs {
@@ -147,8 +145,6 @@ struct ResolvedClient {
     options: KafkaOptions,
     /// The access token provider, if the client authenticates with tokens.
     tokens: Option<Provider>,
-    /// Further CAs for the token endpoint, in PEM format.
-    endpoint_authorities: Option<String>,
     is_event_hubs: bool,
 }
 
@@ -217,7 +213,6 @@ fn client(reader: &mut ConfigReader<'_>, base: Option<KafkaOptions>) -> Option<R
     properties.extend(translated?);
     properties.extend(partitioner?);
     properties.extend(max_clients?);
-    let endpoint_authorities = oauth::endpoint_authorities(reader, &properties);
     let tokens = oauth::provider(reader, &mut properties, tokens?)?;
     protocol::apply(reader, &mut properties, implied_protocol)?;
     if tokens.is_none() && !is_event_hubs {
@@ -234,7 +229,6 @@ fn client(reader: &mut ConfigReader<'_>, base: Option<KafkaOptions>) -> Option<R
     is_valid.then_some(ResolvedClient {
         options,
         tokens,
-        endpoint_authorities,
         is_event_hubs,
     })
 }

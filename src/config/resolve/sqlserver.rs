@@ -11,7 +11,7 @@ use super::{ConfigReader, source, tokens};
 use crate::config::reload::ReloadableConfig;
 use crate::config::{ChangeTables, FirstChange};
 use crate::model::{Renewal, SourceTopics, TableSelection};
-use crate::source::sqlserver::{SqlServerLogin, SqlServerOptions};
+use crate::source::sqlserver::{JavaStore, SqlServerLogin, SqlServerOptions};
 use crate::token::Tokens;
 use login::{SqlServerAuth, login, resolve_auth};
 use properties::{ConnectionProperties, DRIVER};
@@ -45,25 +45,24 @@ pub(super) fn options(reader: &mut ConfigReader<'_>) -> Option<SqlServerOptions>
     let topics = SourceTopics::with_database(&options.database);
     options.tables.set_source_topics(topics);
 
-    let has_store = uses_java_store(&options);
-    let is_renewed = can_change || has_store || partner.is_some();
-    let store_snapshot = snapshot.clone();
-    let mut renewal = if can_change {
+    if uses_java_store(&options) {
+        let snapshot = snapshot.clone();
+        let renewal = Renewal::new(move |_| {
+            snapshot.read(|reader| {
+                let properties = ConnectionProperties::read(reader)?;
+                read_java_store(reader, &properties)
+            })
+        });
+        let initial = read_java_store(reader, &properties)?;
+        options.java_store = Some(JavaStore { initial, renewal });
+    }
+
+    let is_renewed = can_change || partner.is_some();
+    let renewal = if can_change {
         Renewal::new(move |previous| reload(&snapshot, previous))
     } else {
         Renewal::new(|previous: &SqlServerOptions| Ok(previous.clone()))
     };
-    if has_store {
-        let initial = read_java_store(reader, &properties)?;
-        renewal = renewal.with_authorities(move || {
-            let current = store_snapshot.read(|reader| {
-                let properties = ConnectionProperties::read(reader)?;
-                read_java_store(reader, &properties)
-            });
-            // The file is briefly unreadable while it is being replaced.
-            Some(current.unwrap_or_else(|_| initial.clone()))
-        });
-    }
     options.renewal = is_renewed.then(|| renewal.with_fallback(partner));
     Some(options)
 }
@@ -118,6 +117,7 @@ fn reload(
     let renewal = previous.renewal.clone();
     Ok(SqlServerOptions {
         renewal: renewal.map(|renewal| renewal.with_fallback(partner)),
+        java_store: previous.java_store.clone(),
         ..server.into_options(login, previous.tables.clone())
     })
 }

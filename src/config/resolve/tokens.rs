@@ -228,7 +228,7 @@ fn credentials(reader: &ConfigReader<'_>) -> AwsCredentials {
     if let Some((file, role)) = web_identity {
         let endpoint = reader.configured_value("outboxd.aws.sts.endpoint");
         return AwsCredentials::WebIdentity {
-            file: PathBuf::from(file),
+            file: file.to_owned(),
             role: role.to_owned(),
             endpoint: endpoint.filter(|text| !text.is_empty()).map(str::to_owned),
         };
@@ -242,7 +242,7 @@ fn credentials(reader: &ConfigReader<'_>) -> AwsCredentials {
         let file = reader.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
         let text = reader.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN");
         let authorization = match (file, text) {
-            (Some(file), _) => Some(Authorization::File(PathBuf::from(file))),
+            (Some(file), _) => Some(Authorization::File(file.to_owned())),
             (None, Some(text)) => Some(Authorization::Text(text.into())),
             (None, None) => None,
         };

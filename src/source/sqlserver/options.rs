@@ -28,6 +28,8 @@ pub struct SqlServerOptions {
     pub encryption: Encryption,
     /// The server certificates to trust.
     pub trust: ServerTrust,
+    /// The content of [`ServerTrust::File`], if that is a Java trust store.
+    pub java_store: Option<JavaStore>,
     /// The name expected in the certificate, if it differs from `host` (`HostNameInCertificate`).
     pub host_name_in_certificate: Option<String>,
     /// The workload type declared to an availability group (`ApplicationIntent`).
@@ -95,6 +97,21 @@ pub enum ServerTrust {
     File(PathBuf),
     /// Trust any certificate (`TrustServerCertificate=true`).
     Any,
+}
+
+/// The CAs of a Java trust store, in PEM format. The client library cannot read such a file.
+#[derive(Debug, Clone)]
+pub struct JavaStore {
+    pub initial: String,
+    pub renewal: Renewal<String>,
+}
+
+impl JavaStore {
+    /// Returns the current CAs, or the initial ones while the file is being replaced.
+    pub(super) fn read(&self) -> String {
+        let current = self.renewal.read(&self.initial);
+        current.unwrap_or_else(|_| self.initial.clone())
+    }
 }
 
 /// The `ApplicationIntent` setting.

@@ -36,7 +36,7 @@ pub(super) fn is_setting(name: &str) -> bool {
 
 /// Returns the CAs in the login module's trust store, if it has one. An unreadable store is only a
 /// warning, because the system's CAs may verify the token endpoint too.
-pub(super) fn endpoint_authorities(
+fn endpoint_authorities(
     reader: &mut ConfigReader<'_>,
     properties: &[(String, String)],
 ) -> Option<String> {
@@ -68,6 +68,7 @@ pub(super) fn provider(
     properties: &mut Vec<(String, String)>,
     explicit_provider: Option<Provider>,
 ) -> Option<Option<Provider>> {
+    let authorities = endpoint_authorities(reader, properties);
     let token_settings: Vec<(String, String)> = properties
         .extract_if(.., |(name, _)| is_setting(name))
         .collect();
@@ -139,5 +140,6 @@ pub(super) fn provider(
         client_id: encode(client_id),
         client_secret: encode(secret).into(),
         scope: value(SCOPE).map(str::to_owned),
+        authorities: authorities.unwrap_or_default(),
     })))
 }

@@ -67,6 +67,7 @@ impl SqlServerEndpoint {
             renewal: None,
             encryption: self.encryption,
             trust: self.trust,
+            java_store: None,
             host_name_in_certificate: self.host_name_in_certificate,
             intent: self.intent,
             connect_timeout: self.connect_timeout,

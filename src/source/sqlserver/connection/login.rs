@@ -8,7 +8,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio_util::compat::{Compat, TokioAsyncWriteCompatExt};
 
 use super::race::{connect_to_any, first_success};
-use crate::model::{ErrorChain, Renewal};
+use crate::model::ErrorChain;
 use crate::source::peer::enable_dead_peer_detection;
 use crate::source::sqlserver::{
     ApplicationIntent, Encryption, ServerTrust, SqlServerError, SqlServerLogin, SqlServerOptions,
@@ -193,12 +193,10 @@ fn build_config(
         _ if options.encryption == Encryption::Optional => config.trust_cert(),
         ServerTrust::Any => config.trust_cert(),
         ServerTrust::System => {}
-        ServerTrust::File(path) => {
-            match options.renewal.as_ref().and_then(Renewal::read_authorities) {
-                Some(authorities) => config.trust_cert_ca_bundle(authorities),
-                None => config.trust_cert_ca(path.display()),
-            }
-        }
+        ServerTrust::File(path) => match &options.java_store {
+            Some(store) => config.trust_cert_ca_bundle(store.read()),
+            None => config.trust_cert_ca(path.display()),
+        },
     }
     if let Some(name) = &target.certificate_name {
         config.hostname_in_certificate(name);
