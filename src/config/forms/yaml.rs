@@ -1,4 +1,7 @@
 //! Parses YAML into a tree that records line numbers.
+//!
+//! serde-saphyr converts a scalar before its caller sees the text and the quoting, which
+//! [`YamlSchema`] needs to read `0123` or `on` as each tool does.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use jiff::{Span, SpanRelativeTo};
+
 use super::ConfigReader;
 use crate::config::options::names::MODE;
 use crate::model::TableSelection;
@@ -74,22 +76,16 @@ pub(super) fn check_unrouted(reader: &mut ConfigReader<'_>, tables: &TableSelect
 
 /// Parses a number and a unit, such as `36h` or `2 days`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, &'static str> {
-    let digits = text.chars().take_while(char::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let number: u64 = number
-        .parse()
-        .map_err(|_| "expected a number before the unit")?;
-    let seconds = match unit.trim().to_ascii_lowercase().as_str() {
-        "s" | "second" | "seconds" => 1,
-        "m" | "min" | "minute" | "minutes" => 60,
-        "h" | "hour" | "hours" => 60 * 60,
-        "d" | "day" | "days" => 24 * 60 * 60,
-        _ => return Err("missing or unknown unit"),
-    };
-    match number.checked_mul(seconds) {
-        None | Some(0) => Err("the duration is out of range"),
+    // jiff would take `1,000 s` for a second, and `05:06:07` for five hours.
+    let is_plain = !text.contains([',', '.', ':']);
+    let span = text.trim().to_ascii_lowercase().parse::<Span>().ok();
+    let span = (span.filter(|_| is_plain)).ok_or("expected a whole number and a unit")?;
+    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours());
+    let duration = duration.map_err(|_| "months and years have no fixed length")?;
+    match u64::try_from(duration.as_secs()) {
+        Ok(0) | Err(_) => Err("the duration is out of range"),
         // Cap at 1,000 years.
-        Some(seconds) => Ok(Duration::from_secs(seconds.min(31_556_952_000))),
+        Ok(seconds) => Ok(Duration::from_secs(seconds.min(31_556_952_000))),
     }
 }
 
@@ -108,7 +104,17 @@ mod tests {
             let expected = Duration::from_secs(hours * 3600);
             assert_eq!(parse_duration(text), Ok(expected), "{text}");
         }
-        for text in ["2", "days", "", "0 days", "-1 days", "1 fortnight"] {
+        for text in [
+            "2",
+            "days",
+            "",
+            "0 days",
+            "-1 days",
+            "1 fortnight",
+            "1 month",
+            "1,000 s",
+            "05:06:07",
+        ] {
             assert!(parse_duration(text).is_err(), "{text}");
         }
     }

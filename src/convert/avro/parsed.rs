@@ -1,4 +1,8 @@
 //! Parses the text of an Avro schema.
+//!
+//! apache-avro would need more glue than it saves. Our writers walk these types by index for each
+//! record, whereas its schema refers to types by name and has a variant for each logical type. It
+//! also refuses a schema with an invalid default, which registries accept.
 
 use std::collections::HashMap;
 

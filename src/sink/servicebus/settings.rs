@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use jiff::SpanRelativeTo;
+use jiff::fmt::temporal::SpanParser;
 use roxmltree::{Document, Node};
 
 use super::auth::EntityToken;
@@ -131,14 +133,9 @@ fn requires_sessions(entry: Node<'_, '_>) -> bool {
 
 /// Parses a .NET duration such as `PT10M` or `P1DT2H`. The format never includes months.
 fn parse_duration(text: &str) -> Option<Duration> {
-    let parts = text.strip_prefix('P')?.replace('T', "");
-    let seconds = parts.split_inclusive(char::is_alphabetic).map(|part| {
-        let mut units = [('D', 86_400.0), ('H', 3600.0), ('M', 60.0), ('S', 1.0)].into_iter();
-        units.find_map(|(unit, seconds)| {
-            Some(part.strip_suffix(unit)?.parse::<f64>().ok()? * seconds)
-        })
-    });
-    Duration::try_from_secs_f64(seconds.sum::<Option<f64>>()?).ok()
+    let span = SpanParser::new().parse_span(text).ok()?;
+    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours());
+    duration.ok()?.try_into().ok()
 }
 
 #[cfg(test)]

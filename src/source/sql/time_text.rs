@@ -1,4 +1,7 @@
 //! Parses times, which a server would interpret according to its own settings.
+//!
+//! jiff refuses what people type and databases print: `2026/3/4 5:06`, a trailing `UTC`, and a space
+//! before the offset.
 
 use time::{Date, Duration, Month, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
 

@@ -1,11 +1,15 @@
 //! Converts dates, times and timestamps to the unit of a logical type.
 
+use std::borrow::Cow;
+
+use jiff::civil::DateTime;
+use jiff::fmt::temporal::Pieces;
+use jiff::tz::Offset;
+
 use super::datum::Datum;
 use crate::convert::avro::logical::{DAY, Temporal, TemporalKind};
-use crate::convert::calendar::parse_epoch_days;
 
-const SECOND: i128 = 1_000_000_000;
-const FRACTION_DIGITS: usize = 9;
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 /// The magnitude from which a column's timestamp stands for infinity, whatever its unit.
 const INFINITY: u64 = 9_223_372_036_825_200_000;
 
@@ -47,65 +51,26 @@ pub(super) fn convert(
 
 /// Parses ISO 8601 into nanoseconds since the Unix epoch, or since midnight for a time.
 fn parse(text: &str, kind: TemporalKind) -> Option<i128> {
-    let date_and_time = || text.split_once(['T', 't', ' ']);
-    match kind {
-        TemporalKind::Date => parse_date(text),
-        TemporalKind::Time => parse_time(text),
-        TemporalKind::LocalTimestamp => {
-            let (date, time) = date_and_time()?;
-            Some(parse_date(date)? + parse_time(time)?)
-        }
-        TemporalKind::Timestamp => {
-            let (date, time) = date_and_time()?;
-            let (time, offset) = time.split_at(time.find(['Z', 'z', '+', '-'])?);
-            Some(parse_date(date)? + parse_time(time)? - parse_offset(offset)?)
-        }
-    }
-}
-
-fn parse_date(text: &str) -> Option<i128> {
-    let is_iso = has_form(text, "0000-00-00");
-    Some(i128::from(parse_epoch_days(text).filter(|_| is_iso)?) * DAY)
-}
-
-/// Parses `hh:mm`, or `hh:mm:ss` with an optional fraction.
-fn parse_time(text: &str) -> Option<i128> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
-    let is_valid = (has_form(whole, "00:00:00") || has_form(text, "00:00"))
-        && !fraction.is_empty()
-        && fraction.bytes().all(|byte| byte.is_ascii_digit());
-    let fraction = fraction.trim_end_matches('0');
-    if !is_valid || fraction.len() > FRACTION_DIGITS {
+    let text = match kind {
+        TemporalKind::Time => Cow::Owned(format!("1970-01-01T{text}")),
+        _ => Cow::Borrowed(text),
+    };
+    // jiff would take a number for a date or a time, and the second 60 for 59.
+    let has_separators =
+        text.get(4..5) == Some("-") && (text.len() == 10 || text.get(13..14) == Some(":"));
+    if !has_separators || text.get(16..19) == Some(":60") {
         return None;
     }
-    let nanos: i128 = format!("{fraction:0<FRACTION_DIGITS$}").parse().ok()?;
-    Some(parse_clock(whole)? + nanos)
-}
 
-/// Parses `Z`, or a sign and `hh`, `hhmm` or `hh:mm`.
-fn parse_offset(text: &str) -> Option<i128> {
-    let (sign, clock) = match text.split_at_checked(1)? {
-        ("Z" | "z", "") => return Some(0),
-        ("+", clock) => (1, clock),
-        ("-", clock) => (-1, clock),
-        _ => return None,
+    let pieces = Pieces::parse(text.as_ref()).ok()?;
+    let (time, offset) = (pieces.time(), pieces.to_numeric_offset());
+    let is_of_kind = match kind {
+        TemporalKind::Date => time.is_none(),
+        TemporalKind::Time | TemporalKind::LocalTimestamp => time.is_some() && offset.is_none(),
+        TemporalKind::Timestamp => offset.is_some(),
     };
-    let is_valid = ["00", "0000", "00:00"].iter().any(|it| has_form(clock, it));
-    Some(sign * parse_clock(clock).filter(|_| is_valid)?)
-}
-
-/// Reads hours and any minutes and seconds, of two digits each, into nanoseconds.
-fn parse_clock(text: &str) -> Option<i128> {
-    let mut digits = text.chars().filter_map(|c| c.to_digit(10));
-    let mut next = || digits.next().unwrap_or(0) * 10 + digits.next().unwrap_or(0);
-    let (hours, minutes, seconds) = (next(), next(), next());
-    let is_valid = hours < 24 && minutes < 60 && seconds < 60;
-    is_valid.then(|| i128::from((hours * 60 + minutes) * 60 + seconds) * SECOND)
-}
-
-/// Returns whether `text` equals `form`, in which a zero stands for any digit.
-fn has_form(text: &str, form: &str) -> bool {
-    let mut pairs = text.bytes().zip(form.bytes());
-    text.len() == form.len()
-        && pairs.all(|(byte, model)| byte == model || model == b'0' && byte.is_ascii_digit())
+    let local = pieces.date().to_datetime(time.unwrap_or_default());
+    let since_epoch =
+        local.duration_since(EPOCH) - offset.unwrap_or(Offset::UTC).duration_since(Offset::UTC);
+    is_of_kind.then_some(since_epoch.as_nanos())
 }

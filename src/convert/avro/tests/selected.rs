@@ -138,6 +138,7 @@ fn dates_and_times_are_converted_without_rounding_or_guessing_a_zone() {
         ("19000", Some("19000")),
         (r#""2023-02-29""#, None),
         (r#""23-02-01""#, None),
+        (r#""20230201""#, None),
         (r#""1970-01-02T00:00:00Z""#, None),
     ];
     assert_values(&logical("int", "date"), &date);
@@ -146,6 +147,8 @@ fn dates_and_times_are_converted_without_rounding_or_guessing_a_zone() {
         (r#""00:00:01.500000""#, Some("1500")),
         (r#""00:00:01.5001""#, None),
         (r#""00:00:60""#, None),
+        (r#""1234""#, None),
+        (r#""12""#, None),
         (r#""00:00:01+01:00""#, None),
         ("86400000", None),
     ];
@@ -154,6 +157,7 @@ fn dates_and_times_are_converted_without_rounding_or_guessing_a_zone() {
         (r#""1970-01-01T01:00:00.000001+01:00""#, Some("1")),
         (r#""1969-12-31 23:30:00-0030""#, Some("0")),
         (r#""1969-12-31T23:59:59.5Z""#, Some("-500000")),
+        (r#""9999-12-31T23:59:59Z""#, Some("253402300799000000")),
         (r#""1970-01-01T00:00:00""#, None),
         ("1.5", None),
     ];
