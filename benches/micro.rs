@@ -14,13 +14,12 @@ use std::hint::black_box;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group};
 use outboxd::internals::convert::{self, Converter, DecimalFormat, Encoder, Modes};
-use outboxd::internals::create_router;
 use outboxd::internals::model::{AckWindow, Limits};
 use outboxd::internals::model::{
     Column, ColumnType, Lsn, Relation, RelationId, Row, TableName, TypeOid, Value,
 };
 use outboxd::internals::postgres::{Message, decode};
-use outboxd::internals::router::{Options, Plan, Router, TopicRoute, parse_placements};
+use outboxd::internals::router::{Plan, Router, RouterSettings, TopicRoute, parse_placements};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 
 #[global_allocator]
@@ -91,13 +90,12 @@ impl Bench {
             },
             columns: COLUMNS.iter().map(column).collect(),
         };
-        let router = create_router(Options {
-            key_column: "aggregate_id".to_owned(),
-            route_column: "aggregate_type".to_owned(),
-            route: TopicRoute::new("(?<routedByValue>.*)", "shop.${routedByValue}").unwrap(),
-            placements: parse_placements("type:header:eventType").unwrap(),
-            ..Options::default()
-        });
+        let mut settings = RouterSettings::default();
+        settings.key_column = "aggregate_id".to_owned();
+        settings.route_column = "aggregate_type".to_owned();
+        settings.route = TopicRoute::new("(?<routedByValue>.*)", "shop.${routedByValue}").unwrap();
+        settings.placements = parse_placements("type:header:eventType").unwrap();
+        let router = Router::with_settings(settings);
         let encoder = |converter: &Converter, type_oid| {
             let column_type = ColumnType::from_oid(type_oid, -1);
             let column = convert::Column::new(&column_type, true, None, &Modes::default());

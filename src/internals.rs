@@ -3,12 +3,11 @@
 //! Everything else is private, so that the compiler finds dead code. Nothing here is stable.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use crate::config::{Connector, Environment, load_connector};
 use crate::model::TopicName;
 use crate::relay::{RecordDecoder, Whereabouts};
-use crate::router::{MessageOptions, Options, RouteError, Router, RouterSettings, TopicRoute};
+use crate::router::{MessageOptions, RouteError, TopicRoute};
 use crate::source::poll::Polling;
 use crate::source::poll::interface::PollSource;
 use crate::source::postgres::SourceOptions;
@@ -31,7 +30,7 @@ pub mod convert {
 
 pub mod cosmos {
     pub use crate::source::cosmos::{
-        Account, Container, CosmosCredentials, EventTracker, KeyPaths, Lease, Outbox,
+        Account, Container, CosmosCredentials, EventBatch, EventTracker, KeyPaths, Lease, Outbox,
         OutboxOptions, PARTITION_KEY,
     };
     pub use crate::token::{Provider, Tokens};
@@ -69,8 +68,8 @@ pub mod postgres {
 
 pub mod router {
     pub use crate::router::{
-        Options, Place, PlacementError, Plan, RouteError, Router, TopicRoute, TopicRouteError,
-        parse_placements,
+        Place, PlacementError, Plan, RouteError, Router, RouterSettings, TopicRoute,
+        TopicRouteError, parse_placements,
     };
 }
 
@@ -124,11 +123,6 @@ impl LoadedFile {
         let events = Box::pin(latest).await.expect("the topics can be read");
         events.into_iter().map(|event| event.id).collect()
     }
-}
-
-/// Creates a router without any `outboxd.message.*` option.
-pub fn create_router(options: Options) -> Router {
-    Router::with_settings(RouterSettings::new(options, Arc::default()))
 }
 
 /// Returns the topic for a route value, without any `outboxd.message.*` option.

@@ -29,8 +29,6 @@ use std::sync::Arc;
 
 use foldhash::HashMap;
 
-#[cfg(test)]
-use crate::model::ErrorClass;
 use crate::model::{LaterColumns, MatchError, Relation, Row, TableName, TopicName, Value};
 
 pub use detection::{AutoDetect, CommonColumns};
@@ -38,7 +36,7 @@ pub(crate) use expression::{
     Expression, ExpressionError, NOW, RANDOM_ID, TIME_FORMATS, format_time,
 };
 pub(crate) use message::{ComputedColumn, MessageId, MessageKey, MessageOptions, RoutingKey};
-pub use options::{MissingColumn, OnUpdate, Options};
+pub use options::{MissingColumn, OnUpdate, RouterSettings};
 pub(crate) use outline::{Outline, ValueKind};
 #[cfg(any(test, feature = "internals"))]
 pub use placement::PlacementError;
@@ -47,7 +45,6 @@ pub use plan::{ID_HEADER, Plan, PlanError};
 pub(crate) use record::{ConnectRecord, ENVELOPE_SUFFIX, Part, RecordHeader};
 pub(crate) use reshape::Reshape;
 pub(crate) use selector::{Selector, SelectorError};
-pub(crate) use settings::RouterSettings;
 pub(crate) use template::TopicTemplate;
 pub use topic::{TopicRoute, TopicRouteError};
 pub use topic_map::TopicMap;
@@ -136,7 +133,7 @@ pub enum RouteError {
 }
 
 impl Router {
-    pub(crate) fn with_settings(settings: RouterSettings) -> Self {
+    pub fn with_settings(settings: RouterSettings) -> Self {
         Self {
             settings,
             topics: HashMap::default(),
@@ -260,21 +257,6 @@ impl fmt::Debug for Router {
             .field("options", &self.settings)
             .field("topics", &self.topics.len())
             .finish()
-    }
-}
-
-impl RouteError {
-    /// Returns the error class, which determines how the relay handles the error (rule R9).
-    #[cfg(test)]
-    pub fn class(&self) -> ErrorClass {
-        match self {
-            Self::NullRoute { .. }
-            | Self::NotUtf8 { .. }
-            | Self::InvalidTopic { .. }
-            | Self::Regex(_)
-            | Self::Transforms(ChainError::Match(_)) => ErrorClass::Poison,
-            Self::RowShape { .. } | Self::Transforms(ChainError::Unknown(_)) => ErrorClass::Fatal,
-        }
     }
 }
 

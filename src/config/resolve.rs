@@ -53,7 +53,7 @@ use super::{
     Connector, ContextHeaders, DeliveryOptions, Http, Log, OnFatal, PoisonPolicy, Settings, check,
 };
 use crate::model::{HostPort, Naming, SourceKind};
-use crate::router::{RouterSettings, TopicMap};
+use crate::router::TopicMap;
 use naming::naming;
 use selection::{TransformContext, add_unrouted, outboxes};
 use sink_type::{ResolvedSink, dead_letter_topic};
@@ -92,13 +92,12 @@ pub(super) fn resolve(
     let (source, default_topic) =
         read::resolve(reader, database, decoding.is_some(), expansion.flatten()).unzip();
     let default_topic = default_topic.flatten();
-    let router = if transforms.sends_changes() {
+    let mut router = if transforms.sends_changes() {
         unsupported::check(reader, transforms);
         router::absent(reader)
     } else {
         router::options(reader, transforms.router_alias())
     };
-    let mut router = router.map(|options| RouterSettings::new(options, Arc::default()));
     let message = message::options(reader, transforms.router_alias());
     let trace = tracing::options(reader, transforms);
     let reports_trace_column = tracing::is_undecided(reader, transforms);

@@ -120,6 +120,12 @@ const MINIMAL_SETTINGS: [(&str, &str); 8] = [
     ),
 ];
 
+/// Returns the minimal settings with one line each, in this format.
+fn lines(format: impl Fn(&str, &str) -> String) -> String {
+    let lines = MINIMAL_SETTINGS.map(|(key, value)| format(key, value) + "\n");
+    lines.concat()
+}
+
 /// A connector file and an optional worker file in a temporary directory, with `--set` overrides
 /// and environment variables.
 struct ConfigFixture {

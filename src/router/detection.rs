@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::{Options, Place, Placement, RouterSettings};
+use super::{Place, Placement, RouterSettings};
 use crate::model::name_adjustment::FieldNames;
 use crate::model::{Column, Relation, find_common_name};
 
@@ -103,9 +103,7 @@ impl RouterSettings {
         }
         Cow::Owned(options)
     }
-}
 
-impl Options {
     /// Replaces adjusted column names, by which Debezium's router knows the columns, with the
     /// table's own.
     fn restore_column_names(&mut self, columns: &[Column], adjustment: FieldNames) {

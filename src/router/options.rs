@@ -1,12 +1,14 @@
 //! Options of the outbox event router.
 
-use super::{AutoDetect, Place, Placement, TopicRoute};
+use std::sync::Arc;
+
+use super::{AutoDetect, MessageOptions, Place, Placement, TopicRoute};
 use crate::model::NameFilter;
 
-/// The event router's options. [`Default`] returns Debezium's defaults
-/// (`EventRouterConfigDefinition`).
+/// The settings that select a row's topic, key, value and headers. [`Default`] returns Debezium's
+/// defaults (`EventRouterConfigDefinition`).
 #[derive(Debug, Clone)]
-pub struct Options {
+pub struct RouterSettings {
     /// Column that becomes the `id` header (`table.field.event.id`).
     pub id_column: String,
     /// Column that becomes the record's key (`table.field.event.key`).
@@ -37,6 +39,8 @@ pub struct Options {
     /// The column options that were left at their defaults. These columns are detected in each
     /// table by their common names.
     pub unnamed: AutoDetect,
+    /// outboxd's message options. [`Self::set_message`] also adjusts the columns to them.
+    pub(crate) message: Arc<MessageOptions>,
 }
 
 /// The handling of an additional column that is missing from a table.
@@ -59,7 +63,7 @@ pub enum OnUpdate {
     Fatal,
 }
 
-impl Options {
+impl RouterSettings {
     /// Returns `true` if the record value is an envelope, a struct that contains the payload.
     pub fn has_envelope(&self) -> bool {
         let mut placements = self.placements.iter();
@@ -67,7 +71,7 @@ impl Options {
     }
 }
 
-impl Default for Options {
+impl Default for RouterSettings {
     fn default() -> Self {
         Self {
             id_column: "id".to_owned(),
@@ -83,6 +87,7 @@ impl Default for Options {
             missing_column: MissingColumn::Error,
             on_update: OnUpdate::Warn,
             unnamed: AutoDetect::default(),
+            message: Arc::default(),
         }
     }
 }

@@ -1,8 +1,6 @@
 //! Routing plans, which resolve the configured column names to column indexes.
 
 use super::{ChainError, MessageOptions, MissingColumn, Place, RouterSettings};
-#[cfg(test)]
-use crate::model::ErrorClass;
 use crate::model::{LaterColumns, MatchError, Relation, TableName, TypeOid};
 
 /// Name of the header that carries the event ID.
@@ -330,14 +328,5 @@ fn missing_column_error(relation: &Relation, column: &str, option: &'static str)
         column: column.to_owned(),
         option,
         columns: names.join(", "),
-    }
-}
-
-impl PlanError {
-    /// Returns the error class (rule R9). It is always fatal, because an operator must fix the
-    /// table or the options.
-    #[cfg(test)]
-    pub fn class(&self) -> ErrorClass {
-        ErrorClass::Fatal
     }
 }

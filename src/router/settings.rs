@@ -1,38 +1,9 @@
-//! The router's complete settings: Debezium's options and outboxd's message options.
+//! What follows from Debezium's router options together with outboxd's message options.
 
-use std::ops::{Deref, DerefMut};
-use std::sync::Arc;
-
-use super::{ComputedColumn, MessageKey, MessageOptions, Options, RouteError};
+use super::{ComputedColumn, MessageKey, MessageOptions, RouteError, RouterSettings};
 use crate::model::{SentTimes, TopicName, ZoneSetting};
 
-/// The settings that select a row's topic, key, value and headers.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct RouterSettings {
-    options: Options,
-    message: Arc<MessageOptions>,
-}
-
-impl Deref for RouterSettings {
-    type Target = Options;
-
-    fn deref(&self) -> &Options {
-        &self.options
-    }
-}
-
-impl DerefMut for RouterSettings {
-    fn deref_mut(&mut self) -> &mut Options {
-        &mut self.options
-    }
-}
-
 impl RouterSettings {
-    /// Combines options whose columns already follow the message options.
-    pub(crate) const fn new(options: Options, message: Arc<MessageOptions>) -> Self {
-        Self { options, message }
-    }
-
     /// Returns the topic for a route value. If `route.topic.regex` does not match the entire value,
     /// the value itself is the topic, without any prefix.
     ///

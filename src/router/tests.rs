@@ -31,13 +31,13 @@ fn relation(columns: &[(&str, TypeOid)]) -> Relation {
     }
 }
 
-fn options(placements: &str) -> Options {
-    Options {
+fn options(placements: &str) -> RouterSettings {
+    RouterSettings {
         key_column: "aggregate_id".to_owned(),
         route_column: "aggregate_type".to_owned(),
         route: TopicRoute::new("(?<routedByValue>.*)", "claims.${routedByValue}.events").unwrap(),
         placements: parse_placements(placements).unwrap(),
-        ..Options::default()
+        ..RouterSettings::default()
     }
 }
 
@@ -49,12 +49,8 @@ const ROW: [Value<'static>; 5] = [
     Value::Text(br#"{"amount": 1250.50}"#),
 ];
 
-fn to_settings(options: Options) -> RouterSettings {
-    RouterSettings::new(options, Arc::default())
-}
-
-fn resolve_plan(options: &Options, relation: &Relation) -> Result<Plan, PlanError> {
-    Plan::resolve(&to_settings(options.clone()), relation, &Default::default())
+fn resolve_plan(options: &RouterSettings, relation: &Relation) -> Result<Plan, PlanError> {
+    Plan::resolve(&options.clone(), relation, &Default::default())
 }
 
 /// Returns `ROW` with a different route value.
@@ -66,7 +62,7 @@ fn row_with_route(value: Value<'_>) -> Row<'_> {
 
 #[test]
 fn row_maps_to_topic_key_value_and_headers() {
-    let mut router = Router::with_settings(to_settings(options("type:header:eventType")));
+    let mut router = Router::with_settings(options("type:header:eventType"));
     let plan = router.plan(&outbox()).unwrap();
     let row = Row::new(ROW);
     let routed = router.route(&plan, &row).unwrap();
@@ -82,9 +78,8 @@ fn row_maps_to_topic_key_value_and_headers() {
 /// Based on the recording `header-same-twice`.
 #[test]
 fn headers_keep_the_configured_order_and_may_repeat() {
-    let mut router = Router::with_settings(to_settings(options(
-        "type:header,type:header:t2,aggregate_id:header:id",
-    )));
+    let mut router =
+        Router::with_settings(options("type:header,type:header:t2,aggregate_id:header:id"));
     let plan = router.plan(&outbox()).unwrap();
     let row = Row::new(ROW);
     let headers: Vec<_> = router.route(&plan, &row).unwrap().headers().collect();
@@ -102,7 +97,7 @@ fn headers_keep_the_configured_order_and_may_repeat() {
 
 #[test]
 fn nulls_are_allowed_except_in_the_route_column() {
-    let mut router = Router::with_settings(to_settings(options("type:header")));
+    let mut router = Router::with_settings(options("type:header"));
     let plan = router.plan(&outbox()).unwrap();
     let row = Row::new([Value::Null, ROW[1], Value::Null, Value::Null, Value::Null]);
     let routed = router.route(&plan, &row).unwrap();
@@ -112,7 +107,7 @@ fn nulls_are_allowed_except_in_the_route_column() {
     let error = router
         .route(&plan, &row_with_route(Value::Null))
         .unwrap_err();
-    assert_eq!(error.class(), ErrorClass::Poison);
+    assert!(matches!(error, RouteError::NullRoute { .. }), "{error}");
     assert!(
         error
             .to_string()
@@ -123,7 +118,7 @@ fn nulls_are_allowed_except_in_the_route_column() {
 
 #[test]
 fn topic_cache_is_reused_and_bounded() {
-    let mut router = Router::with_settings(to_settings(options("type:header")));
+    let mut router = Router::with_settings(options("type:header"));
     let plan = router.plan(&outbox()).unwrap();
     let mut resolve = |value: &str| {
         let row = row_with_route(Value::Text(value.as_bytes()));
@@ -142,13 +137,13 @@ fn topic_cache_is_reused_and_bounded() {
 }
 
 #[test]
-fn invalid_topic_is_poison_and_not_cached() {
-    let mut router = Router::with_settings(to_settings(options("type:header")));
+fn invalid_topic_is_refused_and_not_cached() {
+    let mut router = Router::with_settings(options("type:header"));
     let plan = router.plan(&outbox()).unwrap();
     let error = router
         .route(&plan, &row_with_route(Value::Text(b"has space")))
         .unwrap_err();
-    assert_eq!(error.class(), ErrorClass::Poison);
+    assert!(matches!(error, RouteError::InvalidTopic { .. }), "{error}");
     assert!(
         error.to_string().contains("\"claims.has space.events\""),
         "{error}"
@@ -161,16 +156,16 @@ fn invalid_topic_is_poison_and_not_cached() {
 }
 
 #[test]
-fn column_count_mismatch_is_fatal() {
-    let mut router = Router::with_settings(to_settings(options("type:header")));
+fn column_count_mismatch_is_refused() {
+    let mut router = Router::with_settings(options("type:header"));
     let plan = router.plan(&outbox()).unwrap();
     let error = router.route(&plan, &Row::new([Value::Null])).unwrap_err();
-    assert_eq!(error.class(), ErrorClass::Fatal);
+    assert!(matches!(error, RouteError::RowShape { .. }), "{error}");
 }
 
 #[test]
 fn missing_column_error_lists_option_and_available_columns() {
-    type OptionsMutator = fn(&mut Options);
+    type OptionsMutator = fn(&mut RouterSettings);
     let cases: [(&str, OptionsMutator); 5] = [
         ("table.field.event.id", |o| o.id_column = "nope".to_owned()),
         ("table.field.event.key", |o| {
@@ -187,10 +182,7 @@ fn missing_column_error_lists_option_and_available_columns() {
     for (option, mutate) in cases {
         let mut options = options("type:header");
         mutate(&mut options);
-        let error = Router::with_settings(to_settings(options))
-            .plan(&outbox())
-            .unwrap_err();
-        assert_eq!(error.class(), ErrorClass::Fatal);
+        let error = Router::with_settings(options).plan(&outbox()).unwrap_err();
         assert_eq!(
             error.to_string(),
             format!(

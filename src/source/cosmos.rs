@@ -76,6 +76,8 @@ pub use lease::Lease;
 pub(crate) use lease_document::{FoundLease, LEASE_DURATION};
 pub(crate) use mapping::{MODIFIED_AT, SYSTEM_PROPERTIES};
 pub use options::{CosmosOptions, OutboxOptions, PropertyNames};
+#[cfg(feature = "internals")]
+pub use outbox::EventBatch;
 pub use outbox::Outbox;
 pub use row_reader::RowReader;
 pub(crate) use sample::SampleEnd;

@@ -27,14 +27,6 @@ mod stream;
 mod version;
 mod write_order;
 
-pub use crate::model::{
-    IgnoreReason, TableFacts, TableFilter, TableKind, TableSelection, UnmatchedEntry,
-};
-pub use crate::source::poll::{Keep, QueueColumns, QueueOptions};
-pub use crate::source::table::{
-    CapturedTable, DeliveredRows, Generated, OutboxColumn, OutboxFacts, Partition, RowCondition,
-    RowSecurity, RowSelection, Storage, StoredRow,
-};
 pub use connect::client_certificate::ClientCertificate;
 pub use connect::frame::Inbound;
 pub use connect::login::check_accepts_connections;

@@ -5,8 +5,9 @@ use crate::config::reader::ConfigReader;
 use crate::config::{
     Connector, FirstChange, MySqlSettings, PostgresSettings, Settings, SqlServerSettings,
 };
+use crate::model::TableKind;
 use crate::router::Place;
-use crate::source::postgres::{PublicationAutocreate, SnapshotMode, TableKind};
+use crate::source::postgres::{PublicationAutocreate, SnapshotMode};
 
 /// Returns the differences from Debezium's behaviour, one sentence each. Records are otherwise
 /// byte-for-byte identical.

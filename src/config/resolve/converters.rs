@@ -11,8 +11,8 @@ use crate::model::DatabaseKind;
 const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 const SIMPLE_HEADER_CONVERTER: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
 
-/// The [`Converter`] in place of an Avro converter, for which that released enum has no variant. It
-/// serialises nothing, but depends on the same column metadata and schema options.
+/// The [`Converter`] beside an Avro converter. It serialises nothing, but asks for the same column
+/// metadata and schema options. A variant of its own would repeat JSON's arm in every match.
 const AVRO_STAND_IN: Converter = Converter::Json {
     schemas: true,
     decimal: DecimalFormat::Base64,

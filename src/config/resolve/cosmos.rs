@@ -7,11 +7,10 @@ use super::tokens;
 use crate::config::reload::ReloadableConfig;
 use crate::config::{OnRefusal, Polling};
 use crate::model::{
-    MappingOptions, Renewal, TableSelection, TopicName, parse_endpoint, split_scheme,
+    MappingOptions, Renewal, TableFilter, TableSelection, TopicName, parse_endpoint, split_scheme,
 };
 use crate::source::cosmos::{CosmosCredentials, CosmosOptions, EventTracker, OutboxOptions};
-use crate::source::poll::Mapped;
-use crate::source::postgres::{Keep, TableFilter};
+use crate::source::poll::{Keep, Mapped};
 use crate::token::{Azure, AzureIdentity, Provider, Tokens};
 
 const ENDPOINT: &str = "azure.cosmos.account.endpoint";

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::ConfigReader;
 use crate::config::options::names::MODE;
 use crate::config::{Instances, OnRefusal, Polling};
-use crate::source::postgres::{Keep, QueueColumns, QueueOptions};
+use crate::source::poll::{Keep, QueueColumns, QueueOptions};
 
 const KEEP_DAYS: &str = "outboxd.poll.keep.days";
 

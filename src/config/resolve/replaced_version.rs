@@ -5,8 +5,7 @@ use super::{ConfigReader, runtime};
 use crate::config::debezium_version;
 use crate::config::report::ConfigFinding;
 use crate::config::transforms::unwrap;
-use crate::model::{ChangeOptions, DebeziumVersion};
-use crate::source::postgres::TableSelection;
+use crate::model::{ChangeOptions, DebeziumVersion, TableSelection};
 
 const VERSION: &str = DebeziumVersion::OPTION;
 const DEFAULT: DebeziumVersion = DebeziumVersion::DEFAULT;

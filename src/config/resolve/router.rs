@@ -6,19 +6,22 @@ use crate::config::options::names::MODE;
 use crate::config::own_mapping::is_router_optional;
 use crate::convert::{EmptyArrays, Expansion, NullMembers};
 use crate::router::{
-    AutoDetect, MissingColumn, OnUpdate, Options, Place, TopicRoute, TopicRouteError,
+    AutoDetect, MissingColumn, OnUpdate, Place, RouterSettings, TopicRoute, TopicRouteError,
     parse_placements,
 };
 
 /// Resolves the routing options from the keys under the event router's alias.
-pub(super) fn options(reader: &mut ConfigReader<'_>, alias: Option<&str>) -> Option<Options> {
+pub(super) fn options(
+    reader: &mut ConfigReader<'_>,
+    alias: Option<&str>,
+) -> Option<RouterSettings> {
     let is_native = reader.configured_value(MODE).is_some();
     let Some(alias) = alias else {
         let columns = name_filter(reader, ["column.include.list", "column.exclude.list"]);
-        return is_router_optional(reader).then_some(Options {
+        return is_router_optional(reader).then_some(RouterSettings {
             columns: columns?,
             unnamed: AutoDetect::ALL,
-            ..Options::default()
+            ..RouterSettings::default()
         });
     };
     let key = |name: &str| format!("transforms.{alias}.{name}");
@@ -72,7 +75,7 @@ pub(super) fn options(reader: &mut ConfigReader<'_>, alias: Option<&str>) -> Opt
         route: should_detect("route.by.field"),
         event_type: should_detect("table.fields.additional.placement"),
     };
-    Some(Options {
+    Some(RouterSettings {
         id_column: id_column?,
         key_column: key_column?,
         payload_column: payload_column?,
@@ -90,16 +93,17 @@ pub(super) fn options(reader: &mut ConfigReader<'_>, alias: Option<&str>) -> Opt
             on_update?
         },
         unnamed: auto_detect,
+        message: Default::default(),
     })
 }
 
 /// Returns the options of a connector that sends change events, which names no column.
-pub(super) fn absent(reader: &mut ConfigReader<'_>) -> Option<Options> {
+pub(super) fn absent(reader: &mut ConfigReader<'_>) -> Option<RouterSettings> {
     let columns = name_filter(reader, ["column.include.list", "column.exclude.list"]);
     skips_updates(reader)?;
-    Some(Options {
+    Some(RouterSettings {
         columns: columns?,
-        ..Options::default()
+        ..RouterSettings::default()
     })
 }
 
@@ -279,7 +283,7 @@ fn skips_updates(reader: &mut ConfigReader<'_>) -> Option<bool> {
 pub(super) fn apply_server_sink_limits(
     reader: &mut ConfigReader<'_>,
     alias: &str,
-    options: &mut Options,
+    options: &mut RouterSettings,
     routes_by_partition_id: bool,
 ) {
     let key = |name: &str| format!("transforms.{alias}.{name}");

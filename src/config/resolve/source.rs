@@ -10,10 +10,12 @@ use super::{ConfigReader, stream_parameters, tokens};
 use crate::config::raw::credentials::redirecting_key;
 use crate::config::raw::tls_signs::{self, DatabaseTlsOptions};
 use crate::config::reload::ReloadableConfig;
-use crate::model::{NameFilter, PatternList, PublicationName, Renewal, SlotName};
+use crate::model::{
+    NameFilter, PatternList, PublicationName, Renewal, SlotName, TableFilter, TableSelection,
+};
 use crate::source::postgres::{
     Authorities, ClientCertificate, Password, PublicationAutocreate, ServerList, ServerListError,
-    SnapshotMode, SourceOptions, SslMode, TableFilter, TableSelection, TlsOptions,
+    SnapshotMode, SourceOptions, SslMode, TlsOptions,
 };
 use crate::tls::{TlsRequest, TlsSign};
 use crate::token::{AwsService, Provider, Tokens};

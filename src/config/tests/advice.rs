@@ -13,11 +13,6 @@ debezium.source.database.user=relay
 const TOPIC: &str = "transforms.outbox.route.topic.replacement";
 
 /// Returns the minimal settings, one per line.
-fn lines(format: impl Fn(&str, &str) -> String) -> String {
-    let lines = MINIMAL_SETTINGS.map(|(key, value)| format(key, value) + "\n");
-    lines.concat()
-}
-
 fn strimzi_resource() -> String {
     let header = "apiVersion: kafka.strimzi.io/v1\nkind: KafkaConnector\nspec:\n config:\n";
     header.to_owned() + &lines(|key, value| format!("  {key}: {value}"))

@@ -6,11 +6,6 @@ use crate::config::text::{ENCODING_FIX, INVALID_UTF8};
 const STRIMZI: &str = "apiVersion: kafka.strimzi.io/v1\nkind: KafkaConnector\nspec:\n  config:\n";
 const CONFIG_MAP: &str = "apiVersion: v1\nkind: ConfigMap\ndata:\n  c.properties: |\n";
 
-fn lines(format: impl Fn(&str, &str) -> String) -> String {
-    let lines = MINIMAL_SETTINGS.map(|(key, value)| format(key, value) + "\n");
-    lines.concat()
-}
-
 fn write_windows_1252(path: &Path, text: &str) {
     let (bytes, _, _) = encoding_rs::WINDOWS_1252.encode(text);
     std::fs::write(path, bytes).unwrap();

@@ -2,11 +2,6 @@
 
 use super::*;
 
-fn lines(format: impl Fn(&str, &str) -> String) -> String {
-    let lines = MINIMAL_SETTINGS.map(|(key, value)| format(key, value));
-    lines.join("\n") + "\n"
-}
-
 fn json() -> String {
     let members = lines(|key, value| format!("{key:?}: {value:?},"));
     format!("{{\n{members}\"name\": \"a\"\n}}")

@@ -1,8 +1,7 @@
 //! Tests for Debezium configurations that capture other tables in addition to the outbox.
 
 use super::*;
-use crate::model::TableName;
-use crate::source::postgres::{IgnoreReason, TableKind};
+use crate::model::{IgnoreReason, TableKind, TableName};
 
 const FILTER: &str = "org.apache.kafka.connect.transforms.Filter";
 const UNWRAP: &str = "io.debezium.transforms.ExtractNewRecordState";

@@ -22,9 +22,8 @@ use crate::relay::{
     review_older_rows,
 };
 use crate::source::postgres::findings::{diagnose_login, diagnose_replication_login};
-use crate::source::postgres::{
-    Database, Facts, OutboxFacts, SnapshotMode, StreamFacts, try_replication_login,
-};
+use crate::source::postgres::{Database, Facts, SnapshotMode, StreamFacts, try_replication_login};
+use crate::source::table::OutboxFacts;
 
 /// Returns the database findings and what the tables show about the topics.
 pub(super) async fn check_database(

@@ -7,7 +7,8 @@ use crate::model::finding::Finding;
 use crate::model::key_id::IdColumns;
 use crate::model::{Column, TypeOid, advice, sql};
 use crate::relay::event::translation;
-use crate::source::postgres::{Database, OutboxFacts, SourceError, StreamFacts, quoted};
+use crate::source::postgres::{Database, SourceError, StreamFacts, quoted};
+use crate::source::table::OutboxFacts;
 use crate::translate::layout::RecordLayout;
 
 /// Checks for problems that prevent cleanup, and for other jobs that delete outbox rows.

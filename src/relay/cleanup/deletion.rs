@@ -13,7 +13,8 @@ use crate::relay::audit::proof::{Digest, Evidence};
 use crate::relay::error::Failure;
 use crate::relay::event::{ChangeReader, RecordDecoder, event_from_row, selected};
 use crate::sink::ConsumedRecord;
-use crate::source::postgres::{SlotSession, StoredRow, TupleVersion};
+use crate::source::postgres::{SlotSession, TupleVersion};
+use crate::source::table::StoredRow;
 use crate::translate::avro::{Form, UnresolvedSchema};
 use crate::translate::{EventTranslator, Position, TranslationFailure};
 

@@ -9,7 +9,8 @@ use crate::model::{Column, Relation, TypeOid};
 use crate::ops::TableMetrics;
 use crate::relay::audit::{CLOCK_SKEW_MS, TIME_ZONE_MS};
 use crate::relay::error::Failure;
-use crate::source::postgres::{OutboxFacts, SlotSession};
+use crate::source::postgres::SlotSession;
+use crate::source::table::OutboxFacts;
 use crate::translate::EventTranslator;
 
 /// The interval between surveys while the delivered topics reveal every new topic.

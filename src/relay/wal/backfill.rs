@@ -20,9 +20,8 @@ use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{Backfill, BackfillState, Gap, KnownTables};
 use crate::relay::gaps::wal::{Gaps, Stored};
 use crate::relay::stop::Stop;
-use crate::source::postgres::{
-    OutboxFacts, Server, SlotReader, SlotSession, SourceError, StreamFacts,
-};
+use crate::source::postgres::{Server, SlotReader, SlotSession, SourceError, StreamFacts};
+use crate::source::table::OutboxFacts;
 
 /// The maximum number of tables that one transaction locks.
 const MAX_BATCH: usize = 200;

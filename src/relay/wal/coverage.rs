@@ -3,7 +3,8 @@
 use crate::config::PostgresSettings;
 use crate::model::TableName;
 use crate::relay::gaps::wal::WalStore;
-use crate::source::postgres::{Database, OutboxFacts, SourceError};
+use crate::source::postgres::{Database, SourceError};
+use crate::source::table::OutboxFacts;
 
 /// Returns the outbox tables whose inserts all reach the configured slot, if that slot is active.
 ///

@@ -5,7 +5,8 @@ use super::survey::Survey;
 use crate::config::PostgresSettings;
 use crate::model::Xid;
 use crate::relay::gaps::wal::SnapshotExtent;
-use crate::source::postgres::{RowCondition, SlotSession, SourceError};
+use crate::source::postgres::{SlotSession, SourceError};
+use crate::source::table::RowCondition;
 
 /// The events of a first start: the rows of its snapshot, and then those in its holding slot.
 pub(crate) struct DueStart {

@@ -23,10 +23,11 @@ use crate::relay::gaps::wal::{Gaps, SnapshotExtent, Stored};
 use crate::relay::stop::Stop;
 use crate::source::advisory::Advisory;
 use crate::source::postgres::{
-    OutboxFacts, PublicationAutocreate, SlotReader, SlotSession, SourceError, SourceOptions,
-    StreamFacts, ignore_deferrable_error,
+    PublicationAutocreate, SlotReader, SlotSession, SourceError, SourceOptions, StreamFacts,
+    ignore_deferrable_error,
 };
 use crate::source::report_during;
+use crate::source::table::OutboxFacts;
 
 /// The maximum number of existing rows to count.
 pub(super) const COUNT_LIMIT: i64 = 1_000_000;

@@ -3,7 +3,8 @@
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{SourceTopics, TableName, advice};
-use crate::source::postgres::{OutboxFacts, StreamFacts};
+use crate::source::postgres::StreamFacts;
+use crate::source::table::OutboxFacts;
 
 pub(in crate::relay) fn check_partition_topics(
     outbox: &OutboxFacts,

@@ -20,7 +20,8 @@ use crate::model::{Cause, Lsn, Problem};
 use crate::ops;
 use crate::relay::error::{Failure, PreflightError};
 use crate::relay::gaps::wal::{Gaps, Stored};
-use crate::source::postgres::{Facts, OutboxFacts, Server, SlotFacts, SlotSession, SourceError};
+use crate::source::postgres::{Facts, Server, SlotFacts, SlotSession, SourceError};
+use crate::source::table::OutboxFacts;
 
 /// The `wal_sender_timeout` to set for the session if the server has it disabled.
 pub(crate) const WAL_SENDER_TIMEOUT: Duration = Duration::from_secs(60);

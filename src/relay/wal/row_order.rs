@@ -3,7 +3,8 @@
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{TableName, advice, list_names};
-use crate::source::postgres::{OrderFacts, OutboxFacts, SlotReader, SourceError};
+use crate::source::postgres::{OrderFacts, SlotReader, SourceError};
+use crate::source::table::OutboxFacts;
 use crate::source::table::{RowSelection, Table};
 
 /// The order of one table's rows.

@@ -17,9 +17,8 @@ use crate::relay::error::Failure;
 use crate::relay::event::scan::{ScanActivity, SnapshotSender};
 use crate::relay::gaps::ledger::OwedRows;
 use crate::relay::stop::Stop;
-use crate::source::postgres::{
-    OutboxFacts, SlotReader, SlotServer, SlotSession, SourceError, StreamFacts,
-};
+use crate::source::postgres::{SlotReader, SlotServer, SlotSession, SourceError, StreamFacts};
+use crate::source::table::OutboxFacts;
 use crate::translate::EventTranslator;
 use selection::{select_rows, sort_outboxes};
 

@@ -19,7 +19,8 @@ use crate::model::{format_size, quantity};
 use crate::relay::error::Failure;
 use crate::relay::event::scan::{RowScan, ScanActivity, SnapshotSender};
 use crate::source::advisory::Advisory;
-use crate::source::postgres::{OutboxFacts, SlotReader, SourceError};
+use crate::source::postgres::{SlotReader, SourceError};
+use crate::source::table::OutboxFacts;
 use crate::source::table::{RowSelection, Table};
 
 /// The rows to send from one outbox.

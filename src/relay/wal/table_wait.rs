@@ -14,9 +14,8 @@ use crate::config::PostgresSettings;
 use crate::model::{Lsn, SlotName, Xid, scale_interval};
 use crate::ops::ConnectorStatus;
 use crate::source::advisory::Advisory;
-use crate::source::postgres::{
-    FirstStartFacts, OutboxFacts, SlotSession, SourceError, StreamFacts,
-};
+use crate::source::postgres::{FirstStartFacts, SlotSession, SourceError, StreamFacts};
+use crate::source::table::OutboxFacts;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const ADVANCE_INTERVAL: Duration = Duration::from_secs(10);

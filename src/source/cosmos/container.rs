@@ -64,12 +64,10 @@ pub struct FetchedDocument {
     pub asked: i64,
 }
 
-/// A patch operation on a property of a document. The name of a nested one has the form `a->b`.
+/// Sets a property of a document, creating it if necessary. The name of a nested one has the form
+/// `a->b`.
 #[derive(Debug, Clone)]
-pub enum PatchOperation<'c> {
-    /// Sets a property, creating it if necessary.
-    Set(&'c str, Value),
-}
+pub struct PatchOperation<'c>(pub &'c str, pub Value);
 
 /// The outcome of a patch request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -319,13 +317,11 @@ impl Container {
 
 impl PatchOperation<'_> {
     fn to_json(&self) -> Value {
-        let (op, name, value) = match self {
-            Self::Set(name, value) => ("set", name, value),
-        };
+        let Self(name, value) = self;
         // Escape the name as a JSON Pointer (RFC 6901).
         let path = format!("/{}", name.replace('~', "~0").replace('/', "~1"));
         let path = path.replace(crate::model::PropertyPath::SEPARATOR, "/");
-        json!({ "op": op, "path": path, "value": value })
+        json!({ "op": "set", "path": path, "value": value })
     }
 }
 

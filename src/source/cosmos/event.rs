@@ -144,7 +144,7 @@ impl EventDocument {
 
     /// Returns a hash of the event's values. Unlike the ETag, it is unaffected by changes to
     /// properties that are not sent.
-    pub(super) fn version(&self) -> i64 {
+    pub fn version(&self) -> i64 {
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
         // The creation time is left out, because it can be that of the last change.
         let values = self.values.iter().enumerate();

@@ -139,7 +139,7 @@ impl LeaseDocument {
         etag: &str,
         holder: &str,
     ) -> Result<Option<String>, CosmosError> {
-        let changes = [PatchOperation::Set(&self.holder_property, json!(holder))];
+        let changes = [PatchOperation(&self.holder_property, json!(holder))];
         let outcome = self.container.patch(&self.id, &self.key, etag, &changes);
         Ok(match outcome.await? {
             PatchOutcome::Done(etag) => Some(etag),

@@ -232,7 +232,7 @@ impl PatchTarget {
         let parents = self.missing_parents.iter().filter(is_needed);
         let parents = parents.map(|parent| (parent, json!({})));
         let all = parents.chain(changes.iter().cloned());
-        all.map(|(path, value)| PatchOperation::Set(path.as_str(), value))
+        all.map(|(path, value)| PatchOperation(path.as_str(), value))
             .collect()
     }
 }

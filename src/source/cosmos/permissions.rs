@@ -53,7 +53,7 @@ impl Database {
 async fn probe_patch(container: &Container, key: &PartitionKey) -> Result<(), CosmosError> {
     let id = format!("outboxd-check-{}", uuid::Uuid::new_v4());
     let etag = format!("\"{}\"", uuid::Uuid::nil());
-    let changes = [PatchOperation::Set("outboxdCheck", json!(true))];
+    let changes = [PatchOperation("outboxdCheck", json!(true))];
     container.patch(&id, key, &etag, &changes).await.map(drop)
 }
 

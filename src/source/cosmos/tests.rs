@@ -44,7 +44,7 @@ async fn read(database: &Database) -> Vec<NumberedRow> {
     let events = database.outbox().take(10).await.unwrap().events;
     let rows = events.iter().map(|(number, event)| NumberedRow {
         number: *number,
-        version: Some(event.version()),
+        version: event.version(),
     });
     rows.collect()
 }

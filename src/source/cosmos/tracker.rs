@@ -70,8 +70,7 @@ impl TrackerState {
     /// another version.
     pub(super) fn get(&self, event: NumberedRow) -> Option<TrackedEvent> {
         let entry = self.events.get(&event.number)?;
-        let is_same = event.version.is_none_or(|version| version == entry.version);
-        is_same.then(|| entry.clone())
+        (event.version == entry.version).then(|| entry.clone())
     }
 
     pub(super) fn track(&mut self, event: &EventDocument) -> i64 {

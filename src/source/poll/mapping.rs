@@ -333,16 +333,6 @@ impl TableMapping {
         Some(self.quoted_name(&self.error.as_ref()?.name))
     }
 
-    /// Returns the conventional state columns that outboxd updates.
-    #[cfg(test)]
-    pub fn updated_columns(&self) -> Vec<&str> {
-        let mark = self.mark_column().map(|it| self.quoted_name(&it.name));
-        [mark, self.attempts(), self.error()]
-            .into_iter()
-            .flatten()
-            .collect()
-    }
-
     fn quoted_name<'m>(&'m self, name: &'m str) -> &'m str {
         let quoted = self
             .table

@@ -48,16 +48,6 @@ impl MappingProblem {
             fix: "correct the name; in SQL, quote a name that contains capital letters".to_owned(),
         }
     }
-
-    /// Returns the problems with columns, which are the only ones without mapping options.
-    #[cfg(feature = "internals")]
-    pub(crate) fn of_columns(problems: Vec<Self>) -> Vec<QueueProblem> {
-        let problems = problems.into_iter().filter_map(|problem| match problem {
-            Self::Columns(problem) => Some(problem),
-            Self::Setting { .. } => None,
-        });
-        problems.collect()
-    }
 }
 
 impl From<QueueProblem> for MappingProblem {

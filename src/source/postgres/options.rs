@@ -4,7 +4,8 @@ use std::borrow::Cow;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::{ClientCertificate, Password, ServerList, SourceError, TableSelection};
+use super::{ClientCertificate, Password, ServerList, SourceError};
+use crate::model::TableSelection;
 use crate::model::{NameFilter, PublicationName, Renewal, SlotName};
 use crate::tls::TlsMode;
 

@@ -61,8 +61,6 @@ use liveness::Liveness;
 pub use catalog::{Locking, ServerState};
 pub(super) use columns::describe_change_table;
 pub use dialect::{bracketed, delivered, literal, quoted};
-#[cfg(test)]
-use indexes::pending_index_sql;
 pub(super) use inspect::{TableDetails, grant_definitions};
 pub(crate) use restrictions::TableUse;
 pub(super) use restrictions::{Restrictions, check_policy_visibility};

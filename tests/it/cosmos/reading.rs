@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use outboxd::internals::cosmos::{
-    Account, Container, CosmosCredentials, EventTracker, KeyPaths, Lease, Outbox, OutboxOptions,
+    Account, Container, CosmosCredentials, EventBatch, EventTracker, KeyPaths, Lease, Outbox,
+    OutboxOptions, Provider, Tokens,
 };
-use outboxd::internals::cosmos::{Provider, Tokens};
 use outboxd::internals::model::ErrorClass;
 use outboxd::internals::poll::NumberedRow;
 use serde_json::json;
@@ -34,23 +34,28 @@ fn key(cosmos: &MockCosmos) -> CosmosCredentials {
     CosmosCredentials::Key(cosmos.key.as_str().into())
 }
 
+fn rows(batch: &EventBatch) -> Vec<NumberedRow> {
+    let rows = batch.events.iter().map(|(number, event)| NumberedRow {
+        number: *number,
+        version: event.version(),
+    });
+    rows.collect()
+}
+
 /// Reads and marks all events in batches, and returns their ids grouped by order.
 async fn drain(outbox: &Outbox, batch_size: usize) -> BTreeMap<String, Vec<String>> {
     let mut sequences = BTreeMap::<String, Vec<String>>::new();
     loop {
         let batch = outbox.take(batch_size).await.expect("events");
-        let numbers: Vec<i64> = batch.events.iter().map(|(number, _)| *number).collect();
+        let rows = rows(&batch);
         for (_, event) in batch.events {
             sequences
                 .entry(event.key().to_owned())
                 .or_default()
                 .push(event.id);
         }
-        outbox
-            .mark(&NumberedRow::any_versions(&numbers))
-            .await
-            .expect("the events are marked");
-        if numbers.is_empty() && !batch.is_full && outbox.backlog().await.unwrap().pending == 0 {
+        outbox.mark(&rows).await.expect("the events are marked");
+        if rows.is_empty() && !batch.is_full && outbox.backlog().await.unwrap().pending == 0 {
             return sequences;
         }
     }
@@ -133,16 +138,15 @@ async fn trimmed_timestamps_and_blocked_key_do_not_affect_ordering() {
     let outbox = outbox(&cosmos, &key(&cosmos));
     let (mut read, mut in_flight) = (Vec::new(), Vec::new());
     while read.len() < 30 {
-        for (number, event) in outbox.take(7).await.expect("events").events {
-            in_flight.push(number);
-            read.push(event.id);
-        }
+        let batch = outbox.take(7).await.expect("events");
+        in_flight.extend(rows(&batch));
+        read.extend(batch.events.into_iter().map(|(_, event)| event.id));
     }
     // In-flight events that are marked during a rescan must not be returned again.
     outbox.restart().await;
     while outbox.take(7).await.expect("events").events.is_empty() {}
     outbox
-        .mark(&NumberedRow::any_versions(&in_flight))
+        .mark(&in_flight)
         .await
         .expect("the events are marked");
     while read.len() < written.len() {
@@ -151,12 +155,9 @@ async fn trimmed_timestamps_and_blocked_key_do_not_affect_ordering() {
             batch.is_full || read.len() + batch.events.len() == written.len(),
             "{read:?}"
         );
-        let numbers: Vec<i64> = batch.events.iter().map(|(number, _)| *number).collect();
+        let rows = rows(&batch);
         read.extend(batch.events.into_iter().map(|(_, event)| event.id));
-        outbox
-            .mark(&NumberedRow::any_versions(&numbers))
-            .await
-            .expect("the events are marked");
+        outbox.mark(&rows).await.expect("the events are marked");
     }
     assert_eq!(read, written);
     let backlog = outbox.backlog().await.expect("backlog counts");
@@ -175,13 +176,7 @@ async fn own_mark_is_recognised_after_lost_response() {
     let outbox = outbox(&cosmos, &key(&cosmos));
     let batch = outbox.take(10).await.expect("events");
     cosmos.inject_fault("PATCH", 503, 1, true).await;
-    assert_eq!(
-        outbox
-            .mark(&NumberedRow::any_versions(&[batch.events[0].0]))
-            .await
-            .expect("marked"),
-        1
-    );
+    assert_eq!(outbox.mark(&rows(&batch)[..1]).await.expect("marked"), 1);
     let requests = cosmos.request_counts().await;
     assert_eq!(
         requests["PATCH docs 412"], 1,
@@ -196,17 +191,11 @@ async fn own_mark_is_recognised_after_lost_response() {
         other.take(10).await.unwrap(),
     );
     assert_eq!(
-        other
-            .mark(&NumberedRow::any_versions(&[other_batch.events[0].0]))
-            .await
-            .expect("marked"),
+        other.mark(&rows(&other_batch)[..1]).await.expect("marked"),
         1
     );
     assert_eq!(
-        outbox
-            .mark(&NumberedRow::any_versions(&[own_batch.events[0].0]))
-            .await
-            .expect("no error"),
+        outbox.mark(&rows(&own_batch)[..1]).await.expect("no error"),
         0
     );
 }
@@ -219,11 +208,11 @@ async fn rejected_event_counts_attempts_and_blocks_key_when_dead() {
     for attempt in 1..=10 {
         let batch = outbox.take(10).await.expect("events");
         assert_eq!(batch.events.len(), 4);
-        let (number, event) = &batch.events[0];
+        let (_, event) = &batch.events[0];
         assert_eq!((event.key(), event.attempts), ("ORD-001", attempt - 1));
         assert_eq!(
             outbox
-                .record_rejection(NumberedRow::any_version(*number), "too large")
+                .record_rejection(rows(&batch)[0], "too large")
                 .await
                 .unwrap(),
             Some(attempt)

@@ -20,7 +20,8 @@ pub async fn queue(database: &Database, keep: Keep) -> TableMapping {
         max_attempts: 2,
         columns: QueueColumns::default(),
     };
-    let queue = database.queue(&found.tables[0], "PartitionKey", &options);
+    let configured = Default::default();
+    let queue = database.map_table(&found.tables[0], "PartitionKey", &options, &configured);
     queue.await.unwrap().expect("a table that can be polled")
 }
 

@@ -13,9 +13,9 @@ use crate::model::finding::Finding;
 use crate::model::{MappingOptions, SlotName, TableName};
 use crate::relay::{Failure, PlannedTable, TableGuard, expired_rows_finding, streamed_tables};
 use crate::router::AutoDetect;
-use crate::source::poll::NumberSource;
+use crate::source::poll::{Keep, NumberSource};
 use crate::source::postgres::{
-    Database, Keep, LeaseTable, NOTIFICATIONS, Password, PlannedQueue, RoleFacts, check_pooler,
+    Database, LeaseTable, NOTIFICATIONS, Password, PlannedQueue, RoleFacts, check_pooler,
     polling_peers, quoted,
 };
 

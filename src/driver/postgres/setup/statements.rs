@@ -17,8 +17,9 @@ use crate::relay::wal::findings::{
 };
 use crate::router;
 use crate::source::postgres::{
-    Facts, OutboxFacts, Password, owned_publication_sql, quoted, state_publication_sql,
+    Facts, Password, owned_publication_sql, quoted, state_publication_sql,
 };
+use crate::source::table::OutboxFacts;
 
 const OUTBOX_SQL: &str = include_str!("../../../../sql/outbox.sql");
 pub(super) const ROLE_SQL: &str = include_str!("../../../../sql/role.sql");

@@ -6,7 +6,8 @@ use tokio::time::timeout;
 
 use crate::driver::status::UnsentRows;
 use crate::relay::wal::{DueStart, Survey};
-use crate::source::postgres::{Database, OutboxFacts, SnapshotMode, SourceError};
+use crate::source::postgres::{Database, SnapshotMode, SourceError};
+use crate::source::table::OutboxFacts;
 
 const MAX_ROWS: u64 = 1_000_000;
 const MAX_TIME: Duration = Duration::from_secs(5);

@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 use super::{Exclusion, Gaps, Stored};
 use crate::model::{IgnoreReason, Lsn, Operations, RelationId, TableKind, TableName};
 use crate::relay::gaps::ledger::{Gap, KnownTables};
-use crate::source::postgres::{CapturedTable, OutboxFacts, SourceOptions, StreamFacts};
+use crate::source::postgres::{SourceOptions, StreamFacts};
+use crate::source::table::{CapturedTable, OutboxFacts};
 
 impl Gaps {
     /// Records the result of an inspection: which tables are outboxes, and which bypass the stream.

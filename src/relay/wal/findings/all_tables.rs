@@ -5,7 +5,8 @@
 
 use crate::config::PostgresSettings;
 use crate::model::registered_name;
-use crate::source::postgres::{OutboxFacts, PublicationAutocreate, RoleFacts, SourceOptions};
+use crate::source::postgres::{PublicationAutocreate, RoleFacts, SourceOptions};
+use crate::source::table::OutboxFacts;
 
 /// Returns whether the connector was registered without a mode, as it would be with Debezium.
 pub(super) fn expects_debezium_default(config: &PostgresSettings) -> bool {

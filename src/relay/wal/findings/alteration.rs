@@ -11,9 +11,10 @@ use crate::config::PostgresSettings;
 use crate::model::{Fix, Operations, TableName, advice, sql};
 use crate::relay::recovery_command;
 use crate::source::postgres::{
-    Database, OutboxFacts, PublicationAutocreate, PublicationFacts, PublishedTable, SourceOptions,
-    Storage, StreamFacts, quoted,
+    Database, PublicationAutocreate, PublicationFacts, PublishedTable, SourceOptions, StreamFacts,
+    quoted,
 };
+use crate::source::table::{OutboxFacts, Storage};
 
 /// Returns whether the publication contains only this connector's outboxes, so that a
 /// publication-wide change affects no other table.

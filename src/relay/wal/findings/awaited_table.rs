@@ -10,9 +10,9 @@ use super::all_tables::{creation_options, expects_debezium_default};
 use super::{other_tables, table};
 use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, Severity};
-use crate::model::{TableName, registered_name};
+use crate::model::{TableKind, TableName, registered_name};
 use crate::source::postgres::{
-    Facts, FirstStartFacts, PublicationAutocreate, PublicationFacts, StreamFacts, TableKind,
+    Facts, FirstStartFacts, PublicationAutocreate, PublicationFacts, StreamFacts,
 };
 
 /// The reason why a first start has no outbox yet.

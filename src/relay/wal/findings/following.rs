@@ -3,9 +3,8 @@
 use super::server::{check_wal_level, parse_standby_names, raise_slot_limit};
 use crate::model::finding::Finding;
 use crate::model::{advice, list_names};
-use crate::source::postgres::{
-    CapturedTable, FollowerSession, ServerFacts, SourceOptions, StreamFacts,
-};
+use crate::source::postgres::{FollowerSession, ServerFacts, SourceOptions, StreamFacts};
+use crate::source::table::CapturedTable;
 
 /// Returns why the server has no room for a follower, which must leave a slot and a walsender free.
 /// `is_counted` says whether the facts include the follower's own.

@@ -10,7 +10,8 @@ use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, Problem};
 use crate::relay::gaps::wal::{Exclusion, Stored};
-use crate::source::postgres::{OutboxFacts, StreamFacts};
+use crate::source::postgres::StreamFacts;
+use crate::source::table::OutboxFacts;
 
 /// What an error affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

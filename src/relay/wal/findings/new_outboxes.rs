@@ -9,9 +9,8 @@ use crate::model::RelationId;
 use crate::model::finding::Severity;
 use crate::relay::gaps::ledger::{KnownTables, OutboxOrigin};
 use crate::relay::gaps::wal::Stored;
-use crate::source::postgres::{
-    OutboxFacts, PublicationAutocreate, PublicationFacts, RowSecurity, StreamFacts,
-};
+use crate::source::postgres::{PublicationAutocreate, PublicationFacts, StreamFacts};
+use crate::source::table::{OutboxFacts, RowSecurity};
 
 /// Whether outboxd may add an unpublished outbox to the publication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

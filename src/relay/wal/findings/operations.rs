@@ -7,7 +7,8 @@ use super::alteration::{
 };
 use crate::model::finding::Finding;
 use crate::model::{Cause, Operations, TableName, advice, list_names, sql};
-use crate::source::postgres::{OutboxFacts, PublicationFacts, SourceOptions, StreamFacts};
+use crate::source::postgres::{PublicationFacts, SourceOptions, StreamFacts};
+use crate::source::table::OutboxFacts;
 
 /// Warns if the publication omits an operation that would produce records. Stopping would not bring
 /// those back, and Debezium would not send them either.
@@ -153,7 +154,8 @@ fn identity_advice(outbox: &OutboxFacts) -> String {
 #[cfg(test)]
 mod tests {
     use super::super::samples;
-    use crate::source::postgres::{Partition, Storage, publication_creation};
+    use crate::source::postgres::publication_creation;
+    use crate::source::table::{Partition, Storage};
 
     #[test]
     fn updates_are_published_only_if_every_partition_is_known_to_have_an_identity() {

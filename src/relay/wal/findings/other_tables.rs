@@ -6,8 +6,9 @@ use super::isolation::{ErrorScope, ScopedFindings};
 use super::table::describe_event_columns;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{MAX_LISTED_NAMES, WorkTable, advice, list_names};
-use crate::source::postgres::{IgnoreReason, OtherTable, OutboxFacts, StreamFacts, TableKind};
+use crate::model::{IgnoreReason, MAX_LISTED_NAMES, TableKind, WorkTable, advice, list_names};
+use crate::source::postgres::{OtherTable, StreamFacts};
+use crate::source::table::OutboxFacts;
 
 /// Checks the captured tables that are not outboxes, and reports which of them can be ignored.
 pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> ScopedFindings {

@@ -12,9 +12,10 @@ use crate::relay::gaps::wal::Stored;
 use crate::relay::recovery_command;
 use crate::relay::wal::findings::slot_use::sql_with_recovery_hint;
 use crate::source::postgres::{
-    OutboxFacts, PublicationAutocreate, SnapshotMode, SourceOptions, StreamFacts,
-    publication_addition, publication_creation,
+    PublicationAutocreate, SnapshotMode, SourceOptions, StreamFacts, publication_addition,
+    publication_creation,
 };
+use crate::source::table::OutboxFacts;
 
 fn missed_events_advice(config: &PostgresSettings) -> String {
     let command = recovery_command::missing_events_command(config, None);

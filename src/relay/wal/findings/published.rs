@@ -8,9 +8,8 @@ use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{advice, sql};
 use crate::relay::wal::partition_topics::check_partition_topics;
-use crate::source::postgres::{
-    Database, OutboxFacts, PublicationFacts, PublishedTable, StreamFacts, quoted,
-};
+use crate::source::postgres::{Database, PublicationFacts, PublishedTable, StreamFacts, quoted};
+use crate::source::table::OutboxFacts;
 use columns::{affected_statements, check_unpublished_columns};
 use identity::{check_identity_columns, check_missing_identity};
 
@@ -125,7 +124,7 @@ mod tests {
     use super::*;
     use crate::model::TableName;
     use crate::model::finding::Severity;
-    use crate::source::postgres::{Generated, Partition, Storage};
+    use crate::source::table::{Generated, Partition, Storage};
 
     fn findings_with(change: impl FnOnce(&mut StreamFacts)) -> Vec<Finding> {
         let mut stream = samples::facts().stream;

@@ -7,9 +7,9 @@ use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::sql;
 use crate::source::postgres::{
-    Facts, OutboxFacts, PublicationAutocreate, RoleFacts, RowSecurity, SnapshotMode, SourceOptions,
-    publication_addition,
+    Facts, PublicationAutocreate, RoleFacts, SnapshotMode, SourceOptions, publication_addition,
 };
+use crate::source::table::{OutboxFacts, RowSecurity};
 
 /// Reports each privilege that the role lacks, with the statement that grants it.
 pub(super) fn findings(facts: &Facts, config: &PostgresSettings) -> Vec<Finding> {

@@ -4,12 +4,13 @@ use std::path::Path;
 
 use crate::config::{self, PostgresSettings};
 use crate::model::finding::{Finding, Severity};
-use crate::model::{Column, Lsn, RelationId, SlotName, TableName, TypeOid};
+use crate::model::{Column, Lsn, RelationId, SlotName, TableFacts, TableName, TypeOid};
 use crate::relay::gaps::wal::Stored;
 use crate::source::postgres::{
-    CapturedTable, Facts, OutboxColumn, OutboxFacts, PublicationFacts, PublishedTable, RoleFacts,
-    RowSecurity, ServerFacts, SlotFacts, StreamFacts, TableFacts, slot_mark,
+    Facts, PublicationFacts, PublishedTable, RoleFacts, ServerFacts, SlotFacts, StreamFacts,
+    slot_mark,
 };
+use crate::source::table::{CapturedTable, OutboxColumn, OutboxFacts, RowSecurity};
 
 /// Returns the example connector's configuration, with a dedicated role, slot and publication.
 pub(in crate::relay) fn config() -> PostgresSettings {

@@ -4,15 +4,13 @@ use super::isolation::{ErrorScope, ScopedFindings};
 use super::unrouted;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{Relation, TableName, advice};
+use crate::model::{Relation, TableKind, TableName, UnmatchedEntry, advice};
 use crate::relay::event::translation;
 use crate::relay::recovery_command;
 use crate::relay::wal::findings::slot_use::sql_with_recovery_hint;
 use crate::router::{self, MissingColumn};
-use crate::source::postgres::{
-    Database, OtherTable, OutboxFacts, Partition, Storage, StreamFacts, TableKind, UnmatchedEntry,
-    quoted,
-};
+use crate::source::postgres::{Database, OtherTable, StreamFacts, quoted};
+use crate::source::table::{OutboxFacts, Partition, Storage};
 use crate::translate::EventTranslator;
 
 /// Checks that the outbox tables exist and match the router and converter options.

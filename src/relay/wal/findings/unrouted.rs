@@ -3,7 +3,8 @@
 use crate::config::PostgresSettings;
 use crate::model::advice;
 use crate::model::finding::Finding;
-use crate::source::postgres::{OutboxFacts, SnapshotMode};
+use crate::source::postgres::SnapshotMode;
+use crate::source::table::OutboxFacts;
 use crate::translate::excluded_key_column;
 
 pub(super) fn check_key(outbox: &OutboxFacts, config: &PostgresSettings) -> Option<Finding> {

@@ -5,10 +5,10 @@ use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use super::{CHECK_TIMEOUT, MonitorTask, ServerMonitor};
-use crate::model::{Begin, Relation, RelationId, TypeNames, Xid};
+use crate::model::{Begin, Relation, RelationId, TableFacts, TypeNames, Xid};
 use crate::relay::wal::relations::Catalog;
 use crate::source::postgres::{
-    RowCompletion, RowSearch, Server, SlotSession, SourceError, TableFacts, TableHistories,
+    RowCompletion, RowSearch, Server, SlotSession, SourceError, TableHistories,
 };
 
 /// A catalog query for a specific server.

@@ -5,8 +5,8 @@
 
 use std::collections::HashMap;
 
-use crate::model::{Begin, Lsn, RelationId, Xid};
-use crate::source::postgres::{SlotSession, SourceError, SourceOptions, TableFacts};
+use crate::model::{Begin, Lsn, RelationId, TableFacts, Xid};
+use crate::source::postgres::{SlotSession, SourceError, SourceOptions};
 
 /// The number of queries for single tables after which all are read.
 const MAX_MISSES: usize = 20;

@@ -21,9 +21,10 @@ use crate::source::postgres::findings::{diagnose_login, diagnose_replication_log
 use crate::source::postgres::lock_wait::with_blocker_reports;
 use crate::source::postgres::walmsg::{self, WalMessage};
 use crate::source::postgres::{
-    CapturedTable, Database, FollowerSession, Inbound, LastInspection, ReplicationStream,
-    SourceError, SourceOptions, StreamEvent, check_accepts_connections,
+    Database, FollowerSession, Inbound, LastInspection, ReplicationStream, SourceError,
+    SourceOptions, StreamEvent, check_accepts_connections,
 };
+use crate::source::table::CapturedTable;
 
 /// The interval at which the server is checked, and the temporary slot is advanced.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -3,7 +3,8 @@
 use crate::config::PostgresSettings;
 use crate::model::Xid;
 use crate::relay::wal::stored_rows::OutboxRows;
-use crate::source::postgres::{OutboxFacts, SlotSession, SourceError, StreamFacts};
+use crate::source::postgres::{SlotSession, SourceError, StreamFacts};
+use crate::source::table::OutboxFacts;
 use crate::source::table::{RowCondition, RowSelection, Table};
 
 /// Puts the outboxes in the order in which they are read. Without the router, that is the order of the

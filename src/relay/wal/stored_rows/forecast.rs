@@ -5,7 +5,8 @@ use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{advice, format_size, quantity};
 use crate::relay::wal::row_order::{RowOrder, creation_time, describe_lack_of_order};
-use crate::source::postgres::{Database, OutboxFacts, SourceError};
+use crate::source::postgres::{Database, SourceError};
+use crate::source::table::OutboxFacts;
 
 /// Returns the findings for a snapshot of these outboxes, all of which have rows.
 pub(crate) async fn check_existing_rows(

@@ -9,9 +9,10 @@ use crate::simulation::options::{SESSION_TIMEOUT, TABLE_COUNT};
 use crate::source::memory;
 use crate::source::postgres::{
     APPLICATION_NAME, Facts, Horizon, Observation, ObservedPublication, ObservedSlot, OtherTable,
-    OutboxColumn, OutboxFacts, PublicationFacts, PublicationFingerprint, PublishedTable, SlotFacts,
-    SlotHolder, SlotReads, SourceOptions, TableActivity,
+    PublicationFacts, PublicationFingerprint, PublishedTable, SlotFacts, SlotHolder, SlotReads,
+    SourceOptions, TableActivity,
 };
+use crate::source::table::{OutboxColumn, OutboxFacts};
 
 /// A valid server and role.
 static SERVER: LazyLock<Facts> = LazyLock::new(|| {

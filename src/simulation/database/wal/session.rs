@@ -20,12 +20,13 @@ use crate::simulation::link::Link;
 use crate::simulation::milestone::Milestone;
 use crate::simulation::world::World;
 use crate::source::postgres::{
-    Addition, CapturedTable, CatalogWrites, Comment, Database, Facts, FirstStartFacts, Horizon,
-    LastInspection, Observation, OrderFacts, OutboxFacts, RecordedSlot, RestoredRows, RouteStats,
-    RowCompletion, RowSearch, Server, SlotFacts, SlotOwner, SlotReader, SlotSession, SourceError,
-    SourceOptions, Standbys, StateComments, StoredSize, StreamFacts, TableHistories, TupleVersion,
-    VersionVisitor, WaitReporter,
+    Addition, CatalogWrites, Comment, Database, Facts, FirstStartFacts, Horizon, LastInspection,
+    Observation, OrderFacts, RecordedSlot, RestoredRows, RouteStats, RowCompletion, RowSearch,
+    Server, SlotFacts, SlotOwner, SlotReader, SlotSession, SourceError, SourceOptions, Standbys,
+    StateComments, StoredSize, StreamFacts, TableHistories, TupleVersion, VersionVisitor,
+    WaitReporter,
 };
+use crate::source::table::{CapturedTable, OutboxFacts};
 use crate::source::table::{RowCondition, Table};
 
 /// The interval at which a statement checks whether a lock is free.

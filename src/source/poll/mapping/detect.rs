@@ -6,8 +6,6 @@ use super::{
     TimeColumn, is_integer, is_timestamp,
 };
 use crate::model::{Column, MappingOptions, TypeOid, find_common_name};
-#[cfg(feature = "internals")]
-use crate::source::poll::DefaultRow;
 use crate::source::poll::{Keep, MappingProblem, QueueOptions, QueueProblem};
 use crate::source::table::{CREATED_NAMES, Table};
 
@@ -131,30 +129,6 @@ impl TableMapping {
     /// Returns whether one of these columns has a conventional name for the processed column.
     pub fn marks_rows(columns: &[Column]) -> bool {
         find_common_name(columns, PROCESSED_NAMES).is_some()
-    }
-
-    /// Builds the mapping of a table of numbered rows without any SQL options.
-    #[cfg(feature = "internals")]
-    pub(crate) fn detect(
-        table: &Table,
-        properties: &ColumnProperties,
-        key: &str,
-        options: &QueueOptions,
-    ) -> Result<Self, Vec<QueueProblem>> {
-        let mut properties = properties.clone();
-        let columns = || table.relation.columns.iter();
-        properties.unique_keys.retain(
-            |key| matches!(&key[..], [name] if columns().any(|it| it.name == *name && is_integer(it))),
-        );
-        let mapping = Self::resolve(table, &properties, key, options, &MappingOptions::default());
-        let mut mapping = mapping.map_err(MappingProblem::of_columns)?;
-
-        // The tests that this serves have no checklist that would evaluate the default.
-        let mark = mapping.processed_column().map(str::to_owned);
-        if let Some(mark) = mark.filter(|mark| properties.with_default.contains(mark)) {
-            mapping.set_default_row(DefaultRow::LooksDelivered(mark));
-        }
-        Ok(mapping)
     }
 
     /// Builds a table's mapping. `key` is the name of the column with the record key.

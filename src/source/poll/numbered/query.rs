@@ -24,7 +24,7 @@ impl QueuedRow {
     pub(in crate::source::poll) const fn handle(&self) -> NumberedRow {
         NumberedRow {
             number: self.number,
-            version: Some(self.version),
+            version: self.version,
         }
     }
 

@@ -97,19 +97,12 @@ impl TableMapping {
     pub(super) fn targets_by_number(&self, rows: &mut [NumberedRow]) -> Targets {
         rows.sort_unstable();
         let (runs, order) = (runs(rows), self.sql().order_column());
-        let mut is_unchanged = format!("(SELECT {})", self.numbering);
-        let versions: Option<Vec<i64>> = rows.iter().map(|row| row.version).collect();
-        if let Some(versions) = versions {
-            let (version, version_type) = self.version();
-            let versions = format_array(versions.into_iter(), version_type);
-            is_unchanged += &format!(
-                " AND {version} = ({versions})[{order} - outboxd_first + outboxd_index + 1]"
-            );
-        } else {
-            // `coalesce` stops the planner from using the partial index on pending rows. Statistics
-            // usually show that index as empty, so the planner would scan the backlog per range.
-            is_unchanged += &format!(" AND coalesce({}, false)", self.sql().pending_condition());
-        }
+        let (version, version_type) = self.version();
+        let versions = format_array(rows.iter().map(|row| row.version), version_type);
+        let is_unchanged = format!(
+            "(SELECT {}) AND {version} = ({versions})[{order} - outboxd_first + outboxd_index + 1]",
+            self.numbering
+        );
         Targets {
             source: Some(format!(
                 "unnest({}, {}, {}) AS outboxd_run (outboxd_first, outboxd_last, outboxd_index)",
@@ -203,7 +196,7 @@ mod tests {
     #[test]
     fn only_consecutive_numbers_are_grouped_into_runs() {
         assert_eq!(runs(&[]), []);
-        let rows = NumberedRow::any_versions(&[1, 2, 3, 5, 7, 8, i64::MAX]);
+        let rows = [1, 2, 3, 5, 7, 8, i64::MAX].map(|number| NumberedRow { number, version: 0 });
         let expected = [(1, 3, 0), (5, 5, 3), (7, 8, 4), (i64::MAX, i64::MAX, 6)];
         assert_eq!(
             runs(&rows),

@@ -25,7 +25,6 @@ async fn statements_match_the_snapshot() {
         let sendable = table.sql().sendable_rows();
         out.add("sendable", &format!("{sendable:?}"));
         out.add("assigned", &table.assigned_columns(true).join(", "));
-        out.add("updated", &table.updated_columns().join(", "));
         let (cursor, request) = (&mut Cursor::default(), &arguments.request());
         match table.keys.is_numbered {
             true => {

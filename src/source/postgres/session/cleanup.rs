@@ -5,7 +5,8 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use super::rows::{composite, one_of_condition};
 use crate::model::Column;
 use crate::source::postgres::settings::TEXT_FORMAT;
-use crate::source::postgres::{Database, OutboxFacts, SourceError, StoredRow};
+use crate::source::postgres::{Database, SourceError};
+use crate::source::table::{OutboxFacts, StoredRow};
 
 const DELETE_OPERATION: &str = "deleting delivered rows from the outbox table";
 

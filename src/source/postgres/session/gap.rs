@@ -5,9 +5,8 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use super::publication::{execute_publication_change, wrap_in_do_block};
 use crate::model::{Predicate, RelationId, Xid};
 use crate::source::postgres::age::age_sql;
-use crate::source::postgres::{
-    APPLICATION_NAME, Database, DeliveredRows, RowCondition, SourceError, SourceOptions,
-};
+use crate::source::postgres::{APPLICATION_NAME, Database, SourceError, SourceOptions};
+use crate::source::table::{DeliveredRows, RowCondition};
 
 /// Expands `$1` to the tables and their partitions.
 pub(super) const PARTITIONS: &str = "

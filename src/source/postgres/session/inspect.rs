@@ -31,13 +31,11 @@ pub(super) use slot::is_relay;
 pub use slot::{SlotFacts, SlotHolder};
 pub use table::OtherTable;
 
-use crate::model::TableName;
+use crate::model::{TableName, UnmatchedEntry};
 use crate::source::advisory::Advisory;
 use crate::source::poll::Mapped;
 use crate::source::postgres::stream::identify_system;
-use crate::source::postgres::{
-    Database, ReplicationStream, Server, SourceError, SourceOptions, UnmatchedEntry,
-};
+use crate::source::postgres::{Database, ReplicationStream, Server, SourceError, SourceOptions};
 use crate::source::table::{CapturedTable, OutboxFacts};
 
 /// The `application_name` of every outboxd session.

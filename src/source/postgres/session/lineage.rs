@@ -16,7 +16,8 @@ use heuristics::OutboxCandidate;
 pub(crate) use history::TableHistories;
 
 use crate::model::{Relation, RelationId, TableKind, TableName, TableSelection};
-use crate::source::postgres::{OutboxFacts, SourceError};
+use crate::source::postgres::SourceError;
+use crate::source::table::OutboxFacts;
 
 /// The relationship between a table in the stream and the connector's outboxes.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,8 +5,9 @@
 //! application can write in between, so the load is the largest transaction before the key.
 
 use crate::source::postgres::age::age_sql;
-use crate::source::postgres::{Database, DeliveredRows, RowCondition, SourceError};
+use crate::source::postgres::{Database, SourceError};
 use crate::source::table::Table;
+use crate::source::table::{DeliveredRows, RowCondition};
 
 const OPERATION: &str = "looking for the rows of a restored table";
 

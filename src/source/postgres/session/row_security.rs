@@ -6,7 +6,8 @@ use std::fmt;
 use postgres_protocol::escape::escape_identifier;
 
 use crate::model::{RelationId, TableName};
-use crate::source::postgres::{CapturedTable, Database, SourceError, quoted};
+use crate::source::postgres::{Database, SourceError, quoted};
+use crate::source::table::CapturedTable;
 use crate::source::table::{HiddenRows, RowSecurity};
 
 impl HiddenRows {

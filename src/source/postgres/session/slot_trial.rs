@@ -16,7 +16,8 @@ use tokio_postgres::types::{PgLsn, ToSql};
 use super::temporary_copy::TemporaryCopy;
 use crate::model::SlotName;
 use crate::source::postgres::age::age_sql;
-use crate::source::postgres::{Database, OutboxFacts, Server, SourceError, SourceOptions};
+use crate::source::postgres::{Database, Server, SourceError, SourceOptions};
+use crate::source::table::OutboxFacts;
 
 const OPERATION: &str = "reading a temporary copy of the replication slot";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -6,7 +6,8 @@ use postgres_protocol::escape::escape_identifier;
 use super::temporary_copy::TemporaryCopy;
 use crate::model::{SlotName, TableName};
 use crate::source::advisory::Advisory;
-use crate::source::postgres::{Database, OutboxFacts, SourceError, SourceOptions};
+use crate::source::postgres::{Database, SourceError, SourceOptions};
+use crate::source::table::OutboxFacts;
 
 const OPERATION: &str = "searching for rows from before the replication slot";
 

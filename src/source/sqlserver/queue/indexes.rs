@@ -9,8 +9,6 @@ use super::catalog::{is_true, query_catalog, text};
 use super::columns::CatalogColumn;
 use super::dialect::{bracketed, quoted};
 use crate::model::{DatabaseKind, MappingOptions, Predicate, TableName};
-#[cfg(test)]
-use crate::source::poll::ProcessedKind;
 use crate::source::poll::{Keep, TableMapping};
 use crate::source::sql::SqlDatabase;
 use crate::source::sqlserver::SqlServerError;
@@ -80,25 +78,6 @@ pub(super) fn filtered_identity_key(
     let mut indexes = indexes.iter();
     let index = indexes.find(|index| index.is_unique && index.columns == [identity.name()])?;
     Some(index.columns.clone())
-}
-
-/// Returns the statement that creates an index on pending rows, or `None` if the table has no
-/// processed column or delivered rows are deleted. A filtered index includes the filter column,
-/// because the optimiser may otherwise ignore the index.
-#[cfg(test)]
-pub fn pending_index_sql(mapping: &TableMapping) -> Option<String> {
-    let processed = mapping.mark_column()?;
-    let (builder, column) = (Database::sql(mapping), bracketed(&processed.name));
-    let (order, pending) = (builder.order_list(), builder.pending_condition());
-    let definition = match processed.kind {
-        // A filter cannot contain OR.
-        ProcessedKind::Flag { is_nullable: true } => format!("({column}, {order})"),
-        _ => format!("({order}) INCLUDE ({column}) WHERE {pending}"),
-    };
-    Some(format!(
-        "CREATE INDEX [IX_Outbox_Pending] ON {} {definition};",
-        builder.table()
-    ))
 }
 
 /// Removes what the server adds when it stores a predicate, as in `([State]=(0))`.

@@ -7,8 +7,6 @@ use super::dialect::{bracketed, quoted};
 use super::indexes::{Index, IndexAdvisor, filtered_identity_key, unique_keys};
 use super::parameters::Parameters;
 use crate::model::{Fix, MappingOptions, TableName, sql};
-#[cfg(feature = "internals")]
-use crate::source::poll::QueueProblem;
 use crate::source::poll::{
     ColumnProperties, MappingProblem, NumberSource, QueueFacts, QueueOptions, TableMapping,
 };
@@ -70,28 +68,11 @@ impl Database {
         })
     }
 
-    /// Detects the mapping for a table with numbered rows whose event key is in the column `key`.
+    /// Builds the mapping for a table whose event key is in the column `key`.
     ///
     /// # Errors
     /// Fails if the catalog cannot be read. The inner error lists the table's problems.
-    #[cfg(feature = "internals")]
-    pub async fn queue(
-        &self,
-        outbox: &OutboxFacts,
-        key: &str,
-        options: &QueueOptions,
-    ) -> Result<Result<TableMapping, Vec<QueueProblem>>, SqlServerError> {
-        let properties = self.column_properties(outbox).await?;
-        Ok(TableMapping::detect(
-            &outbox.to_table(),
-            &properties,
-            key,
-            options,
-        ))
-    }
-
-    /// Like [`Self::queue`], for any table and with the configured mapping.
-    pub(in crate::source::sqlserver) async fn map_table(
+    pub async fn map_table(
         &self,
         outbox: &OutboxFacts,
         key: &str,

@@ -9,7 +9,7 @@ use super::columns::CatalogColumn;
 use super::indexes::IndexAdvisor;
 use super::liveness::{GROUP_PREFIX, SESSION_PREFIX, activity_prefix, holder_prefix};
 use super::peers::identity_prefix;
-use super::{Database, TableUse, TableUses, pending_index_sql};
+use super::{Database, TableUse, TableUses};
 use crate::model::{DatabaseKind, RelationId, TableFilter, TableSelection, TypeOid};
 use crate::source::poll::snapshots::{
     Arguments, StatementSnapshot, assert_sent, mapping, mappings, reply, take_statements,
@@ -43,6 +43,7 @@ pub(super) fn recording_database() -> Database {
             renewal: None,
             encryption: Encryption::Optional,
             trust: ServerTrust::System,
+            java_store: None,
             host_name_in_certificate: None,
             intent: ApplicationIntent::ReadWrite,
             connect_timeout: Duration::ZERO,
@@ -79,7 +80,6 @@ async fn statements_match_the_snapshot() {
         let (all, columns) = (&DeadSelection::All, &catalog_columns(table));
         out.start_section(name);
         out.add("pending", &Database::sql(table).pending_condition());
-        out.add("index", &pending_index_sql(table).unwrap_or_default());
         let advisor = IndexAdvisor {
             mapping: table,
             columns,

@@ -19,9 +19,9 @@ use crate::relay::gaps::wal::{Gaps, WalStore, may_be_restored};
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::source::postgres::{
-    Database, Observation, OutboxFacts, RowCondition, RowSelection, StoredRow,
-    matching_or_written_since, not_written_by, written_before,
+    Database, Observation, matching_or_written_since, not_written_by, written_before,
 };
+use crate::source::table::{OutboxFacts, RowCondition, RowSelection, StoredRow};
 
 /// The time for which a command waits for an audit that the user has not asked for.
 pub(super) const BRIEF_AUDIT_TIMEOUT: Duration = Duration::from_secs(20);

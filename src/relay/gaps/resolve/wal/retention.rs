@@ -12,9 +12,8 @@ use crate::relay::audit::AuditLimits;
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{BackfillState, Gap};
 use crate::relay::replay::{Replay, StoredEvents};
-use crate::source::postgres::{
-    Database, OutboxFacts, RowCondition, RowSelection, TableActivity, written_before,
-};
+use crate::source::postgres::{Database, TableActivity, written_before};
+use crate::source::table::{OutboxFacts, RowCondition, RowSelection};
 
 /// What has happened to the outbox tables since a gap began.
 #[derive(Debug, PartialEq, Eq)]

@@ -13,8 +13,9 @@ use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::Gap;
 use crate::relay::replay::{Replay, SelectedRows};
 use crate::source::postgres::{
-    Database, PageSummary, RowCondition, RowReader, TableSize, dated_since, from_page, in_pages,
+    Database, PageSummary, RowReader, TableSize, dated_since, from_page, in_pages,
 };
+use crate::source::table::RowCondition;
 
 /// Returns a condition for each table that is too large to be scanned, which selects its end.
 pub(super) async fn find_tails(

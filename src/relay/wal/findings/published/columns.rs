@@ -8,9 +8,9 @@ use crate::relay::wal::findings::alteration::{
 };
 use crate::relay::wal::findings::table::required_columns;
 use crate::source::postgres::{
-    Generated, OutboxColumn, OutboxFacts, PublicationFacts, PublishedTable, StreamFacts,
-    publication_creation,
+    PublicationFacts, PublishedTable, StreamFacts, publication_creation,
 };
+use crate::source::table::{Generated, OutboxColumn, OutboxFacts};
 
 /// Reports configured columns that exist in the table but are not published.
 pub(super) fn check_unpublished_columns(

@@ -7,7 +7,8 @@ use crate::model::sql;
 use crate::relay::wal::findings::alteration::{
     has_only_outboxes, publish_only_inserts, replica_identity_sql,
 };
-use crate::source::postgres::{OutboxFacts, PublicationFacts, PublishedTable, StreamFacts};
+use crate::source::postgres::{PublicationFacts, PublishedTable, StreamFacts};
+use crate::source::table::OutboxFacts;
 
 pub(super) fn check_missing_identity(
     outbox: &OutboxFacts,

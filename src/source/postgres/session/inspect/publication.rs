@@ -5,9 +5,8 @@ use postgres_protocol::escape::escape_literal;
 use super::published_tables::published_tables;
 use crate::model::{SlotName, TableName};
 use crate::source::postgres::age::age_sql;
-use crate::source::postgres::{
-    Database, DeliveredRows, RowCondition, SourceError, SourceOptions, quoted,
-};
+use crate::source::postgres::{Database, SourceError, SourceOptions, quoted};
+use crate::source::table::{DeliveredRows, RowCondition};
 use crate::source::table::{Generated, OutboxFacts};
 
 /// A publication's settings and tables.

@@ -16,10 +16,11 @@
 use futures_util::FutureExt;
 
 use super::{PublicationFacts, SlotFacts, StreamFacts};
+use crate::model::TableKind;
 use crate::source::advisory::QueryError;
 use crate::source::postgres::database::{array_text, only_row};
 use crate::source::postgres::settings::SILENCE_LIMITS;
-use crate::source::postgres::{Database, SourceError, SourceOptions, TableKind};
+use crate::source::postgres::{Database, SourceError, SourceOptions};
 
 const OPERATION: &str = "checking the catalog for changes";
 

@@ -5,11 +5,9 @@ use std::collections::{HashMap, HashSet};
 use super::PublicationFacts;
 use super::identity::add_identity_facts;
 use super::outbox::inspect_outboxes;
-use crate::model::TableName;
-use crate::source::postgres::{
-    CapturedTable, Database, IgnoreReason, PublicationAutocreate, SourceError, SourceOptions,
-    TableKind,
-};
+use crate::model::{IgnoreReason, TableKind, TableName};
+use crate::source::postgres::{Database, PublicationAutocreate, SourceError, SourceOptions};
+use crate::source::table::CapturedTable;
 use crate::source::table::OutboxFacts;
 
 /// A captured table that is not an outbox.
