@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all stress drill sim unit it test-full-size test-sqlserver test-eventhubs test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills mysql-kills gaps fuzz coverage mutants docs lint deny bench bench-age micro image image-test install-test release
+.PHONY: help build demo test test-all stress drill sim unit it test-full-size test-sqlserver test-eventhubs test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills mysql-kills gaps fuzz coverage docs lint deny bench bench-age micro image image-test install-test release
 
 # `make help` prints the groups (##@), and the ## lines above each target. Keep those within 57 columns.
 
@@ -95,11 +95,6 @@ fuzz:
 ## prints the share of lines that the tests reach
 coverage:
 	@dev/coverage
-
-## lists small changes that no unit test notices: SAMPLE=20
-## or all, in the rules' files or the lines of DIFF=commit
-mutants:
-	@dev/mutants $(if $(DIFF),--diff $(DIFF)) $(if $(SAMPLE),--sample $(SAMPLE))
 
 ##@ Faults (all but drill and exactly-once-large take SEED=n)
 

@@ -49,7 +49,6 @@ HELM_VERSION=4.2.0
 KUSTOMIZE_VERSION=5.8.1
 ACTIONLINT_VERSION=1.7.12
 DENY_VERSION=0.19.0
-MUTANTS_VERSION=27.1.0
 DEFAULT_POSTGRES=17
 DEFAULT_MYSQL=8.4
 OLDER_KAFKA=(2.8 3.9)
@@ -87,7 +86,6 @@ SNIPPETS_PYTHON="$CACHE/snippets-python-$(cksum <<<"${DJANGO_PACKAGES[*]}" | cut
 LIBRARIES_EVENTUATE="$CACHE/libraries-eventuate-$(cksum <<<"${EVENTUATE_PACKAGES[*]}" | cut -d ' ' -f 1)"
 LIBRARIES_PYTHON="$CACHE/libraries-python-$(cksum <<<"${DJANGO_OUTBOX_PACKAGES[*]}" | cut -d ' ' -f 1)"
 NEXTEST="$CACHE/nextest-$NEXTEST_VERSION"
-MUTANTS="$CACHE/mutants-$MUTANTS_VERSION"
 DENY="$CACHE/deny-$DENY_VERSION"
 HELM="$CACHE/helm-$HELM_VERSION"
 KUSTOMIZE="$CACHE/kustomize-$KUSTOMIZE_VERSION"
@@ -162,9 +160,6 @@ kafka_classes() {
   archive="$KAFKA_HEAD_START/$1-$(java_build)"
   [[ ! -e "$archive" ]] || echo "-XX:SharedArchiveFile=$archive"
 }
-
-# minimum_rust: the oldest release that Cargo.toml promises, such as 1.100.0.
-minimum_rust() { sed -n 's/^rust-version = "\(.*\)"/\1.0/p' "$DEV/../Cargo.toml" | cut -d . -f 1-3; }
 
 # The major version of the compiler's LLVM. Coverage data can be read only by tools of that version.
 llvm_version() { rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p'; }

@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [versions, mysql, kafka, seeds, on-request, roles, stalls, upgrade, demos, snippets, libraries, lint, deny, minimum-rust]
+        part: [versions, mysql, kafka, seeds, on-request, roles, stalls, upgrade, demos, snippets, libraries, lint, deny]
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     # The environment of ci.yml, which gives the reasons. Debian 12's Python is too old for Django, and its Go

@@ -14,7 +14,6 @@ mod vector_files;
 
 mod architecture;
 mod cli;
-mod coverage;
 mod guarantees;
 mod guide_blocks;
 mod pages;

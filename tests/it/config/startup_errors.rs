@@ -152,7 +152,6 @@ async fn unreachable_broker_is_retried() {
     }
 }
 
-/// Covers BR-113.
 #[tokio::test(flavor = "multi_thread")]
 async fn broker_connection_retries_do_not_flood_log() {
     let database = TestDatabase::with_outbox(Services::shared()).await;

@@ -47,7 +47,6 @@ fn keys(records: &[Record]) -> Vec<String> {
     records.iter().map(Record::key_text).collect()
 }
 
-/// BR-001, BR-008 and BR-096.
 #[tokio::test(flavor = "multi_thread")]
 async fn confirmed_lsn_does_not_pass_event_in_flight() {
     let (cluster, stopped_broker, database) = start_with_slow_topic().await;
@@ -105,7 +104,7 @@ async fn confirmed_lsn_does_not_pass_event_in_flight() {
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// BR-012, BR-013, BR-091 and BR-100: loads around the batch size, with a small queue.
+/// Loads around the batch size, with a small queue.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_record_is_lost_at_batch_boundaries() {
     const BATCH_SIZE: usize = 100;

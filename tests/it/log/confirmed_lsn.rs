@@ -6,7 +6,7 @@ use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 use crate::support::workload::{Anomalies, Workload};
 
-/// BR-055: status updates and the stream share a connection without blocking each other.
+/// Status updates and the stream share a connection without blocking each other.
 #[tokio::test(flavor = "multi_thread")]
 async fn frequent_status_updates_do_not_disrupt_streaming() {
     const EVENTS: usize = 20_000;

@@ -103,7 +103,7 @@ async fn idle_outbox_does_not_retain_wal_on_busy_server() {
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// BR-024: the WAL contains only the server's own records, and no heartbeat advances the slot.
+/// The WAL contains only the server's own records, and no heartbeat advances the slot.
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_outbox_does_not_retain_wal_on_idle_server() {
     const SEGMENT_KIB: i64 = 16 * 1024;

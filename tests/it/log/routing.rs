@@ -178,7 +178,7 @@ async fn key_partitioning_matches_java_client() {
         ("21", -973932308_i32),
         ("foobar", -790332482),
         ("a-little-bit-long-string", -985981536),
-        // BR-092: an empty key is hashed like any other.
+        // An empty key is hashed like any other.
         ("", 275646681),
     ];
     for (key, _) in expected {

@@ -88,7 +88,7 @@ async fn smart_shutdown_does_not_wait_for_outboxd() {
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// BR-051: another stream delays the shutdown while outboxd keeps trying to reconnect.
+/// Another stream delays the shutdown while outboxd keeps trying to reconnect.
 #[tokio::test(flavor = "multi_thread")]
 async fn reconnect_attempts_do_not_block_server_shutdown() {
     let postgres = DedicatedPostgres::start();
@@ -127,7 +127,7 @@ async fn reconnect_attempts_do_not_block_server_shutdown() {
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// BR-050: once all events are acknowledged, the shutdown does not wait for outboxd, not even for
+/// Once all events are acknowledged, the shutdown does not wait for outboxd, not even for
 /// feedback on recent unrelated WAL. outboxd then reconnects automatically.
 #[tokio::test(flavor = "multi_thread")]
 async fn fast_shutdown_completes_with_idle_outbox() {

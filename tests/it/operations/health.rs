@@ -38,7 +38,6 @@ async fn readiness_fails_while_broker_is_halted_and_recovers() {
     outboxd.wait_for_ready_status(200).await;
 }
 
-/// BR-117.
 #[tokio::test(flavor = "multi_thread")]
 async fn open_scraper_connection_does_not_block_shutdown() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
@@ -54,7 +53,6 @@ async fn open_scraper_connection_does_not_block_shutdown() {
     assert_eq!(outboxd.stop().await, 0);
 }
 
-/// BR-117.
 #[tokio::test(flavor = "multi_thread")]
 async fn port_in_use_fails_startup_before_slot_is_created() {
     let database = TestDatabase::with_outbox(Services::shared()).await;

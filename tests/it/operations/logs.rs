@@ -59,7 +59,6 @@ async fn insert_event_with_marker(database: &TestDatabase, aggregate_type: &str)
         .await;
 }
 
-/// BR-112.
 #[tokio::test(flavor = "multi_thread")]
 async fn secrets_and_payloads_never_leak_during_delivery_or_failure() {
     let database = TestDatabase::with_outbox(Services::shared()).await;

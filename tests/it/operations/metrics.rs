@@ -240,7 +240,7 @@ async fn events_are_counted_by_topic_and_timed_from_commit() {
     .await;
 }
 
-/// BR-026: the lag can be zero while retained WAL fills the disk.
+/// The lag can be zero while retained WAL fills the disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn long_transaction_increases_retained_wal_but_not_lag() {
     const THRESHOLD_BYTES: f64 = 10e6;

@@ -28,7 +28,7 @@ async fn connector_states(outboxd: &Outboxd) -> (u16, Vec<(String, String)>) {
     (code, pairs.collect())
 }
 
-/// Two connectors read separate databases, and one of them cannot deliver (BR-016).
+/// Two connectors read separate databases, and one of them cannot deliver.
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_broker_holds_back_only_its_own_slot() {
     const EVENTS: usize = 1000;

@@ -138,7 +138,6 @@ async fn dropped_adopted_slot_is_reported_as_missing() {
     assert_startup_fails(&database, &setup, &missing).await;
 }
 
-/// BR-018.
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_slot_is_reported_with_gap_and_not_recreated() {
     let postgres = DedicatedPostgres::start_with(&["max_slot_wal_keep_size=1MB"]);
@@ -187,7 +186,7 @@ async fn lost_slot_is_reported_with_gap_and_not_recreated() {
     assert_eq!(slots(&database).await.as_ref(), Some(&database.name));
 }
 
-/// BR-028: PostgreSQL 17 and earlier return an error; 18 and later skip the rows with a warning.
+/// PostgreSQL 17 and earlier return an error; 18 and later skip the rows with a warning.
 #[tokio::test(flavor = "multi_thread")]
 async fn publication_created_after_slot_is_detected() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
@@ -229,7 +228,7 @@ async fn publication_created_after_slot_is_detected() {
     assert_eq!(outboxd.get("/health/ready").await.0, 200);
 }
 
-/// BR-022: a slot that is still being created has no position.
+/// A slot that is still being created has no position.
 #[tokio::test(flavor = "multi_thread")]
 async fn startup_waits_for_slot_creation_in_progress() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
@@ -267,7 +266,7 @@ async fn startup_waits_for_slot_creation_in_progress() {
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// BR-028 in the reverse order: events are written, then the publication is recreated.
+/// Events are written, then the publication is recreated.
 #[tokio::test(flavor = "multi_thread")]
 async fn publication_recreated_during_downtime_is_detected() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
@@ -289,7 +288,7 @@ async fn publication_recreated_during_downtime_is_detected() {
     assert!(!database.is_confirmed(&database.wal_end().await).await);
 }
 
-/// The slot is held by a different client. BR-017 covers waiting for another outboxd instance.
+/// The slot is held by a different client. `log::takeover` covers waiting for another outboxd.
 #[tokio::test(flavor = "multi_thread")]
 async fn startup_waits_for_slot_held_by_another_client() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
