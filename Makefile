@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all stress drill sim unit it test-full-size test-sqlserver test-eventhubs test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills mysql-kills gaps fuzz coverage docs lint deny bench bench-age micro image image-test install-test release
+.PHONY: help build demo test test-all stress drill sim unit it test-collector golden vectors chaos exactly-once-large rabbitmq-kills fuzz coverage docs lint deny bench bench-age micro image image-test install-test release
 
 # `make help` prints the groups (##@), and the ## lines above each target. Keep those within 57 columns.
 
@@ -16,7 +16,8 @@ unit:
 	@dev/unit $(T)
 
 ## runs the integration tests whose names contain T=name
-## PG=16 selects PostgreSQL; see dev/it --help
+## PG=16 selects PostgreSQL; see dev/it --help, which also
+## has the variables for longer runs
 it:
 	@$(if $(PG),OUTBOXD_TEST_PG_VERSION=$(PG)) dev/it $(T)
 
@@ -76,11 +77,6 @@ deny:
 test-all:
 	@dev/test --all $(PG)
 
-## runs the memory, reconnection and idle-outbox tests at
-## their documented sizes
-test-full-size:
-	@OUTBOXD_TEST_STALLS=0 OUTBOXD_TEST_FULL_SIZE=1 $(if $(PG),OUTBOXD_TEST_PG_VERSION=$(PG)) dev/it log::memory:: log::reconnecting:: log::idle_outbox:: --show-output
-
 ## follows a trace through the real OpenTelemetry Collector
 test-collector:
 	dev/install
@@ -117,26 +113,10 @@ chaos:
 		EVENTS="$(EVENTS)" KILLS="$(KILLS)" TABLE="$(TABLE)" INSTANCES="$(INSTANCES)" POOLER="$(POOLER)" \
 		EXACTLY_ONCE="$(EXACTLY_ONCE)" dev/chaos
 
-## checks gap detection in CASES=300 incidents and EVENTS=50
-## ordinary events (0 skips either); ROLE=owner, topic or
-## publication gives all the same role
-gaps:
-	dev/install
-	@OUTBOXD_TEST_SEED=$(or $(SEED),0) OUTBOXD_TEST_CASES=$(or $(CASES),300) OUTBOXD_TEST_EVENTS=$(or $(EVENTS),50) $(if $(ROLE),OUTBOXD_TEST_ROLE=$(ROLE)) \
-	  dev/with-services cargo test --features failpoints --test it -- log::gap_matrix:: log::routine_events:: --nocapture
-
 ## takes Patroni and two brokers through a month's incidents
 ## STEPS=kill RELAY=debezium; see dev/drill --help
 drill:
 	@STEPS="$(STEPS)" RELAY="$(RELAY)" SPEEDUP="$(SPEEDUP)" dev/drill
-
-## kills two replicas KILLS=200 times for each source
-exactly-once-kills:
-	@OUTBOXD_TEST_STALLS=0 OUTBOXD_TEST_KILLS=$(or $(KILLS),200) $(if $(SEED),OUTBOXD_TEST_SEED=$(SEED)) dev/it exactly_once::kills:: --show-output
-
-## disturbs FAULTS=200 transactional requests per source
-exactly-once-faults:
-	@OUTBOXD_TEST_STALLS=0 OUTBOXD_TEST_FAULTS=$(or $(FAULTS),200) $(if $(SEED),OUTBOXD_TEST_SEED=$(SEED)) dev/it exactly_once::late_requests::seeded --show-output
 
 ## kills a dist build halfway through ROWS=1000000 rows,
 ## and checks for duplicates and the limit of 64 MiB
@@ -151,11 +131,6 @@ exactly-once-large:
 rabbitmq-kills:
 	@LEADER_KILLS="$(LEADER_KILLS)" RELAY_KILLS="$(RELAY_KILLS)" SEED="$(SEED)" dev/rabbitmq-kills
 
-## kills the relay KILLS=100 times on MySQL, with rotations,
-## migrations and a failover
-mysql-kills:
-	@OUTBOXD_TEST_STALLS=0 OUTBOXD_TEST_KILLS=$(or $(KILLS),100) $(if $(SEED),OUTBOXD_TEST_SEED=$(SEED)) dev/it mysql::kills:: --show-output
-
 ##@ Comparisons with Debezium and Java
 
 ## compares records byte for byte with Debezium's recordings
@@ -164,45 +139,11 @@ golden:
 	dev/install kafka registry mysql mariadb 17
 	OUTBOXD_GOLDEN_CASE="$(CASE)" dev/with-services cargo test --features failpoints --test it -- log::golden:: mysql::golden:: --nocapture
 
-## switches from Debezium to outboxd and back under load
-cutover:
-	dev/install converter registry 17
-	dev/with-services cargo test --features failpoints --test it -- log::cutover:: exactly_once::adopt:: --nocapture
-
 ## compares with Java's regex and Kafka client on random
 ## inputs; needs a JDK; SEED=n repeats a run
 vectors:
 	dev/install
 	dev/vectors $(SEED)
-
-##@ Real services or their emulators (see dev/TARGET --help)
-
-## URL='Server=...;User ID=...;Password=...'
-# As it is written: a password can have a $.
-test-sqlserver: export OUTBOXD_TEST_SQLSERVER := $(value URL)
-test-sqlserver: export OUTBOXD_TEST_SQLSERVER_DATABASE := $(value DATABASE)
-test-sqlserver:
-	@dev/test-sqlserver
-
-## URL='Endpoint=sb://...'
-test-eventhubs: export OUTBOXD_TEST_EVENTHUBS := $(value URL)
-test-eventhubs: export OUTBOXD_TEST_EVENTHUBS_BROKER := $(value BROKER)
-test-eventhubs: export OUTBOXD_TEST_EVENTHUBS_CERTIFICATE := $(value CERTIFICATE)
-test-eventhubs:
-	@dev/test-eventhubs
-
-## URL='Endpoint=sb://...'
-test-servicebus: export OUTBOXD_TEST_SERVICEBUS := $(value URL)
-test-servicebus: export OUTBOXD_TEST_SERVICEBUS_MANAGEMENT_PORT := $(value MANAGEMENT_PORT)
-test-servicebus:
-	@dev/test-servicebus
-
-## URL='AccountEndpoint=...;AccountKey=...'
-test-cosmos: export OUTBOXD_TEST_COSMOS := $(value URL)
-test-cosmos: export OUTBOXD_TEST_COSMOS_CERTIFICATE := $(value CERTIFICATE)
-test-cosmos: export OUTBOXD_TEST_COSMOS_READ_ONLY_KEY := $(value READ_ONLY_KEY)
-test-cosmos:
-	@dev/test-cosmos
 
 ##@ Benchmarks (see benches/README.md)
 
@@ -224,8 +165,3 @@ micro:
 	dev/install build
 	cargo bench --features micro --bench micro
 
-## measures a standby's takeover, ROUNDS=20 times
-take-over:
-	dev/install
-	@OUTBOXD_TEST_ROUNDS=$(or $(ROUNDS),20) dev/with-services cargo test --release --features failpoints --test it -- \
-	  --exact log::takeover::standby_takes_over_after_stop_kill_or_network_partition --nocapture

@@ -1,4 +1,4 @@
-"""Tests outboxd against a Cosmos DB account or emulator: `make test-cosmos`."""
+"""Tests outboxd against a Cosmos DB account or emulator: `dev/test-cosmos`."""
 import hashlib
 import json
 import os
@@ -29,8 +29,8 @@ from harness import (
     parse_connection_string,
 )
 
-CERTIFICATE = os.environ.get("OUTBOXD_TEST_COSMOS_CERTIFICATE", "")
-READ_ONLY_KEY = os.environ.get("OUTBOXD_TEST_COSMOS_READ_ONLY_KEY", "")
+CERTIFICATE = os.environ.get("CERTIFICATE", "")
+READ_ONLY_KEY = os.environ.get("READ_ONLY_KEY", "")
 CONTROL = "azure.cosmos.throughputControl"
 
 
@@ -198,7 +198,7 @@ def remove_database(client: CosmosClient) -> None:
 
 
 def main() -> None:
-    fields = parse_connection_string(os.environ["OUTBOXD_TEST_COSMOS"])
+    fields = parse_connection_string(os.environ["URL"])
     endpoint, key = fields.get("accountendpoint"), fields.get("accountkey")
     if not endpoint or not key:
         sys.exit("test-cosmos: URL must contain AccountEndpoint and AccountKey; see dev/test-cosmos --help")

@@ -1,4 +1,4 @@
-"""Tests outboxd against an Event Hubs namespace: `make test-eventhubs`. The events come from a local PostgreSQL server."""
+"""Tests outboxd against an Event Hubs namespace: `dev/test-eventhubs`. The events come from a local PostgreSQL server."""
 import json
 import os
 import secrets
@@ -28,9 +28,9 @@ from harness import (
     parse_connection_string,
 )
 
-URL = os.environ.get("OUTBOXD_TEST_EVENTHUBS", "")
-BROKER = os.environ.get("OUTBOXD_TEST_EVENTHUBS_BROKER", "")
-CERTIFICATE = os.environ.get("OUTBOXD_TEST_EVENTHUBS_CERTIFICATE", "")
+URL = os.environ.get("URL", "")
+BROKER = os.environ.get("BROKER", "")
+CERTIFICATE = os.environ.get("CERTIFICATE", "")
 PARTITIONS = 2
 STRING_CONVERTER = "org.apache.kafka.connect.storage.StringConverter"
 

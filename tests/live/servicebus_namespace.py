@@ -1,4 +1,4 @@
-"""Tests outboxd against a Service Bus namespace or emulator: `make test-servicebus`. The events come from the Cosmos DB mock."""
+"""Tests outboxd against a Service Bus namespace or emulator: `dev/test-servicebus`. The events come from the Cosmos DB mock."""
 import json
 import os
 import secrets
@@ -30,8 +30,8 @@ from harness import (
     start_mock,
 )
 
-URL = os.environ.get("OUTBOXD_TEST_SERVICEBUS", "")
-MANAGEMENT_PORT = os.environ.get("OUTBOXD_TEST_SERVICEBUS_MANAGEMENT_PORT", "")
+URL = os.environ.get("URL", "")
+MANAGEMENT_PORT = os.environ.get("MANAGEMENT_PORT", "")
 EMULATOR_MANAGEMENT_PORT = "5300"
 RECEIVE: dict[str, Any] = {"receive_mode": ServiceBusReceiveMode.RECEIVE_AND_DELETE}
 

@@ -554,13 +554,12 @@ impl std::fmt::Display for CommandOutput {
     }
 }
 
-/// Runs a target of the Makefile with the binary under test.
-pub fn make(target: &str, variables: &[(&str, &str)]) -> CommandOutput {
-    let output = Command::new("make")
-        .args(["-C", env!("CARGO_MANIFEST_DIR"), target])
-        .env_remove("MAKEFLAGS")
+/// Runs the tests that are meant for a real service, with the binary under test.
+pub fn run_live_suite(service: &str, variables: &[(&str, &str)]) -> CommandOutput {
+    let script = super::services::dev_script_path(&format!("test-{service}"));
+    let output = Command::new(script)
         .env("OUTBOXD_TEST_BINARY", env!("CARGO_BIN_EXE_outboxd"))
         .envs(variables.iter().copied())
         .output();
-    CommandOutput::from_output(output.expect("run make"))
+    CommandOutput::from_output(output.expect("run the script"))
 }

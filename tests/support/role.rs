@@ -1,6 +1,6 @@
 //! The kinds of role with which a WAL connector has the whole guarantee.
 //!
-//! In the guarantee suite and in `make gaps`, a test's name or a case's seed selects one.
+//! In the guarantee suite and in the gap tests, a test's name or a case's seed selects one.
 //! `OUTBOXD_TEST_ROLE=owner`, `topic` or `publication` gives all of them that role.
 
 use super::database::TestDatabase;

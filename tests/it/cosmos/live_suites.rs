@@ -1,11 +1,11 @@
-//! Keeps `make test-cosmos` and `make test-servicebus` working, by running them against the mocks.
+//! Keeps the live suites of Cosmos DB and Service Bus working, by running them against the mocks.
 
 use serde_json::json;
 
 use super::access::READ_ONLY_KEY;
 use crate::support::cosmos::{MockCosmos, event_document};
 use crate::support::http;
-use crate::support::outboxd::make;
+use crate::support::outboxd::run_live_suite;
 use crate::support::service_bus::MockServiceBus;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -16,10 +16,7 @@ async fn cosmos_suite_passes_and_leaves_the_account_unchanged() {
     let documents = cosmos.documents().await;
     let (endpoint, key) = (&cosmos.endpoint, &cosmos.key);
     let url = format!("AccountEndpoint={endpoint};AccountKey={key};");
-    let output = make(
-        "test-cosmos",
-        &[("URL", &url), ("READ_ONLY_KEY", READ_ONLY_KEY)],
-    );
+    let output = run_live_suite("cosmos", &[("URL", &url), ("READ_ONLY_KEY", READ_ONLY_KEY)]);
     output.assert_exit(0, &[" 0 failed, 0 skipped"]);
     assert_eq!(cosmos.request_stats().await["databases"], json!(["shop"]));
     assert_eq!(cosmos.documents().await, documents);
@@ -33,7 +30,7 @@ async fn service_bus_suite_passes_and_leaves_the_namespace_unchanged() {
     let entities = async || http::request(&address, "GET", "/entities", "").await;
     let before = entities().await;
     let variables = [("URL", &*bus.connection_string), ("MANAGEMENT_PORT", port)];
-    make("test-servicebus", &variables).assert_exit(0, &[" 0 failed, 0 skipped"]);
+    run_live_suite("servicebus", &variables).assert_exit(0, &[" 0 failed, 0 skipped"]);
     assert_eq!(entities().await, before);
 }
 
@@ -43,7 +40,7 @@ fn report_of_a_failure_hides_the_key() {
     // The server's response to a wrong key contains this word.
     let key = "expected";
     let url = format!("AccountEndpoint={};AccountKey={key}", cosmos.endpoint);
-    let output = make("test-cosmos", &[("URL", &url)]);
+    let output = run_live_suite("cosmos", &[("URL", &url)]);
     assert!(!output.stdout.contains(key) && !output.stderr.contains(key));
-    output.assert_exit(2, &["the [hidden] payload", "0 passed, 1 failed"]);
+    output.assert_exit(1, &["the [hidden] payload", "0 passed, 1 failed"]);
 }

@@ -1,6 +1,6 @@
 //! Two replicas are killed under load, at random moments and at each step of a commit.
 //!
-//! `make exactly-once-kills KILLS=200` starts a longer run.
+//! `OUTBOXD_TEST_KILLS=200` starts a longer run.
 
 use std::collections::BTreeMap;
 use std::os::unix::process::ExitStatusExt as _;

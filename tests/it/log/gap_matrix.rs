@@ -1,7 +1,7 @@
 //! Combines roles, table shapes, topic policies, replicas and incidents, and compares what outboxd reports
 //! with what was written and delivered.
 //!
-//! Each seed determines one case. `make gaps SEED=n CASES=1 EVENTS=0` repeats a case.
+//! Each seed determines one case. `OUTBOXD_TEST_SEED=n OUTBOXD_TEST_CASES=1` repeats a case.
 //!
 //! - `case` defines the combinations, and `limits` what outboxd cannot decide in each.
 //! - `scenario` runs a case, using `outbox`, `records`, `replicas` and `incident`.
@@ -86,7 +86,7 @@ fn every_loss_is_reported_and_repaired_where_provable() {
     }
     assert!(
         failures.is_empty(),
-        "{} of {count} cases failed; `make gaps SEED=n CASES=1 EVENTS=0` repeats one:\n\n{}",
+        "{} of {count} cases failed; `OUTBOXD_TEST_SEED=n OUTBOXD_TEST_CASES=1` repeats one:\n\n{}",
         failures.len(),
         failures.join("\n\n")
     );

@@ -1,6 +1,6 @@
 //! Ordinary operational events under load open no gap, warn of none, log no error and lose no event.
 //!
-//! Each kind of event happens once. `make gaps EVENTS=50` runs 50 events on each kind of table.
+//! Each kind of event happens once. `OUTBOXD_TEST_EVENTS=50` runs 50 on each kind of table.
 
 mod deployment;
 mod failover;

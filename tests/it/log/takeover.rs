@@ -1,6 +1,6 @@
 //! A standby instance takes over the slot once the server detects that the active one has stopped.
 //!
-//! `make take-over ROUNDS=20` repeats each kind of takeover 20 times and prints the downtime.
+//! `OUTBOXD_TEST_ROUNDS=20` repeats each kind of takeover 20 times and prints the downtime.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

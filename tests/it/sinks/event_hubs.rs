@@ -3,7 +3,7 @@
 use crate::config::connectors::{connectors_dir, setup_from_example};
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
-use crate::support::outboxd::{Setup, make};
+use crate::support::outboxd::{Setup, run_live_suite};
 use crate::support::secured_kafka::{HUB_CONNECTION_STRING, Listener, certificates};
 use crate::support::services::{DedicatedKafka, Services, scratch_dir};
 use crate::support::topic;
@@ -307,7 +307,7 @@ fn live_suite_passes_and_leaves_the_namespace_unchanged() {
         ("BROKER", &namespace.kafka.second_address()),
         ("CERTIFICATE", &namespace.ca_path),
     ];
-    make("test-eventhubs", &variables).assert_exit(0, &["3 passed, 0 failed"]);
+    run_live_suite("eventhubs", &variables).assert_exit(0, &["3 passed, 0 failed"]);
 
     let topics = topic::list(&namespace.address());
     assert!(
