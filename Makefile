@@ -51,25 +51,25 @@ build:
 
 ## builds the container image with docker, podman or buildah
 image:
-	@dev/image build
+	@dev/release/image build
 
 ## tests the image, and prints its size and startup time
 image-test:
-	@dev/image-test
+	@dev/release/image-test
 
 ## tests delivery after each kind of installation
 ## FROM=git, crate or deb selects one
 install-test:
-	@dev/install-test $(FROM)
+	@dev/release/install-test $(FROM)
 
 ## builds packages, SBOM and chart in target/release-files
 ## CPUS=x86_64 or aarch64 builds for one architecture
 release:
-	@dev/release $(CPUS)
+	@dev/release/build $(CPUS)
 
 ## checks the dependencies' advisories, licences and origins
 deny:
-	@dev/deny
+	@dev/checks/deny
 
 ##@ More tests
 
@@ -80,17 +80,17 @@ test-all:
 ## follows a trace through the real OpenTelemetry Collector
 test-collector:
 	dev/install
-	@collector="$$(dev/collector)" && OUTBOXD_TEST_COLLECTOR="$$collector" \
+	@collector="$$(dev/servers/collector)" && OUTBOXD_TEST_COLLECTOR="$$collector" \
 	  dev/with-services cargo test --features failpoints --test it -- --nocapture --test-threads 1 traces::export::
 
 ## fuzzes each parser for MINUTES=10, or only TARGET=name
 fuzz:
 	dev/install build
-	@dev/fuzz --minutes $(or $(MINUTES),10) $(TARGET)
+	@dev/checks/fuzz --minutes $(or $(MINUTES),10) $(TARGET)
 
 ## prints the share of lines that the tests reach
 coverage:
-	@dev/coverage
+	@dev/checks/coverage
 
 ##@ Faults (all but drill and exactly-once-large take SEED=n)
 
@@ -103,20 +103,20 @@ sim:
 ## runs the chaos, kill, memory, cutover and bulk tests
 ## T=name PG=16 SEED=random
 stress:
-	@SEED="$(SEED)" PG="$(PG)" dev/stress $(T)
+	@SEED="$(SEED)" PG="$(PG)" dev/checks/stress $(T)
 
 ## injects faults under load, and checks delivery
-## SEED=1..20 MINUTES=m SOURCE=poll; see dev/chaos --help
+## SEED=1..20 MINUTES=m SOURCE=poll; see dev/checks/chaos --help
 chaos:
 	dev/install
 	@SEED="$(SEED)" MINUTES="$(MINUTES)" BROKERS="$(BROKERS)" GAPS="$(GAPS)" BREAK="$(BREAK)" SOURCE="$(SOURCE)" \
 		EVENTS="$(EVENTS)" KILLS="$(KILLS)" TABLE="$(TABLE)" INSTANCES="$(INSTANCES)" POOLER="$(POOLER)" \
-		EXACTLY_ONCE="$(EXACTLY_ONCE)" dev/chaos
+		EXACTLY_ONCE="$(EXACTLY_ONCE)" dev/checks/chaos
 
 ## takes Patroni and two brokers through a month's incidents
-## STEPS=kill RELAY=debezium; see dev/drill --help
+## STEPS=kill RELAY=debezium; see dev/checks/drill --help
 drill:
-	@STEPS="$(STEPS)" RELAY="$(RELAY)" SPEEDUP="$(SPEEDUP)" dev/drill
+	@STEPS="$(STEPS)" RELAY="$(RELAY)" SPEEDUP="$(SPEEDUP)" dev/checks/drill
 
 ## kills a dist build halfway through ROWS=1000000 rows,
 ## and checks for duplicates and the limit of 64 MiB
@@ -129,7 +129,7 @@ exactly-once-large:
 ## kills a quorum queue's leader LEADER_KILLS=15 times, and
 ## the relay RELAY_KILLS=35 times
 rabbitmq-kills:
-	@LEADER_KILLS="$(LEADER_KILLS)" RELAY_KILLS="$(RELAY_KILLS)" SEED="$(SEED)" dev/rabbitmq-kills
+	@LEADER_KILLS="$(LEADER_KILLS)" RELAY_KILLS="$(RELAY_KILLS)" SEED="$(SEED)" dev/checks/rabbitmq-kills
 
 ##@ Comparisons with Debezium and Java
 
@@ -143,7 +143,7 @@ golden:
 ## inputs; needs a JDK; SEED=n repeats a run
 vectors:
 	dev/install
-	dev/vectors $(SEED)
+	dev/checks/vectors $(SEED)
 
 ##@ Benchmarks (see benches/README.md)
 
@@ -153,12 +153,12 @@ bench: export DEBEZIUM_VERSION = $(shell sed -n 's/^DEBEZIUM_VERSION=//p' dev/li
 bench:
 	dev/install converter registry network mysql connect-mysql rabbitmq debezium-server $(or $(OUTBOXD_TEST_PG_VERSION),17)
 	cargo bench --bench compare --no-run
-	dev/with-network dev/with-services cargo bench --bench compare -- $(BENCH)
+	dev/servers/with-network dev/with-services cargo bench --bench compare -- $(BENCH)
 
 ## measures a worker on a system that is DAYS="0 1 10" old
-## MINUTES=120 prints trends; see dev/bench-age --help
+## MINUTES=120 prints trends; see dev/checks/bench-age --help
 bench-age:
-	@DAYS="$(DAYS)" EVENTS="$(EVENTS)" MINUTES="$(MINUTES)" BINARY="$(BINARY)" dev/bench-age
+	@DAYS="$(DAYS)" EVENTS="$(EVENTS)" MINUTES="$(MINUTES)" BINARY="$(BINARY)" dev/checks/bench-age
 
 ## measures each step's time and allocations per event
 micro:

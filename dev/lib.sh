@@ -1,4 +1,4 @@
-# Sourced by the scripts of this folder: versions, folders and the few functions they share.
+# Sourced by the scripts in and below this folder: versions, folders and the few functions they share.
 # shellcheck shell=bash disable=SC2034 # what is set here is used elsewhere
 
 KAFKA_VERSION=4.4.0
@@ -34,11 +34,11 @@ PIKA_VERSION=1.5.2
 # Patroni and its PostgreSQL driver.
 PATRONI_VERSION=4.1.6
 PSYCOPG_VERSION=2.9.13
-# The libraries that the code in docs/develop uses. Those of Go and .NET are listed in tests/snippets.
+# The libraries that the code in docs/develop uses. Those of Go and .NET are listed in tests/checks/snippets.
 SPRING_PACKAGES=(org.springframework.boot:spring-boot-starter-{jdbc,jackson}:4.2.0 org.postgresql:postgresql:42.7.15)
 NODE_PG_VERSION=8.23.1
 DJANGO_PACKAGES=(django==6.1.4 'psycopg[binary]==3.3.11' pytest==9.2.0 pytest-django==4.14.0 "confluent-kafka==$CONFLUENT_KAFKA_VERSION")
-# The outbox libraries of dev/check-libraries. Watermill's modules are listed in tests/libraries.
+# The outbox libraries of dev/check-libraries. Watermill's modules are listed in tests/checks/libraries.
 EVENTUATE_PACKAGES=(org.springframework.boot:spring-boot-starter-jdbc:3.4.5 org.slf4j:slf4j-api:2.0.17 org.postgresql:postgresql:42.7.15
   io.eventuate.tram.core:eventuate-tram-spring-{jdbc-kafka,flyway}:0.36.0.RELEASE)
 DJANGO_OUTBOX_PACKAGES=("${DJANGO_PACKAGES[@]}" django-outbox-pattern==3.2.1 stomp.py==8.2.0)
@@ -115,16 +115,16 @@ ALL_POSTGRES=(14 15 16 17 18)
 # Maven Central has no build of 19 for arm64.
 if is_x86_64; then ALL_POSTGRES+=(19); fi
 
-# postgres_package MAJOR: its line in dev/postgres-packages.
+# postgres_package MAJOR: its line in dev/servers/postgres-packages.
 postgres_package() {
-  grep "^$1 $(uname -m) " "$DEV/postgres-packages" ||
+  grep "^$1 $(uname -m) " "$DEV/servers/postgres-packages" ||
     die "PostgreSQL '$1' is not available for $(uname -m); supported versions: 14 to 18 on x86-64 and arm64, and 19 on x86-64"
 }
 
 # postgres_release MAJOR: the full version for a major one, pinned so that runs repeat.
 postgres_release() { postgres_package "$1" | cut -d ' ' -f 3; }
 
-# mysql_home 8.0|8.4|9|mariadb: the folder of that server. dev/mysql-packages pins MySQL's releases.
+# mysql_home 8.0|8.4|9|mariadb: the folder of that server. dev/servers/mysql-packages pins MySQL's releases.
 mysql_home() {
   case "$1" in
     8.0) echo "$CACHE/mysql-8.0.33" ;;
@@ -191,12 +191,12 @@ test_binary() (
   realpath -e "${OUTBOXD_TEST_BINARY:-${CARGO_TARGET_DIR:-target}/debug/outboxd}"
 )
 
-# run_live_tests ENVIRONMENT MODULE: runs a module of tests/live with that Python environment, on the test_binary.
+# run_live_tests ENVIRONMENT MODULE: runs a module of tests/checks/live with that Python environment, on the test_binary.
 run_live_tests() {
   local binary
   binary="$(test_binary)" || exit
   cd "$DEV/.." || exit
-  OUTBOXD_TEST_BINARY="$binary" PYTHONDONTWRITEBYTECODE=1 exec "$1/bin/python" "tests/live/$2.py"
+  OUTBOXD_TEST_BINARY="$binary" PYTHONDONTWRITEBYTECODE=1 exec "$1/bin/python" "tests/checks/live/$2.py"
 }
 
 # run_python_module ENVIRONMENT MODULE ARGUMENT...: replaces the shell, like `exec python -m`. By default, Python would
@@ -236,7 +236,7 @@ install_during() {
 # It succeeds even if its reader has left, because the script would otherwise go on.
 help() { sed -n '2,/^[^#]/s/^# \{0,1\}//p' "$0" || true; }
 
-free_port() { "$DEV/free-port"; }
+free_port() { "$DEV/servers/free-port"; }
 
 # make_certs DIR: an authority, certificates of localhost and of a client signed by it, and a foreign
 # authority.

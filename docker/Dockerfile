@@ -1,4 +1,4 @@
-# The outboxd container image. Build it from the repository root with dev/image, or with:
+# The outboxd container image. Build it from the repository root with dev/release/image, or with:
 #
 #   docker build -f docker/Dockerfile -t outboxd .
 #
@@ -15,7 +15,7 @@ COPY benches benches
 COPY sql sql
 COPY docs/runbooks docs/runbooks
 COPY docs/start/from-debezium.md docs/start/
-# The commit reported by --version. Set by dev/image.
+# The commit reported by --version. Set by dev/release/image.
 ARG OUTBOXD_COMMIT
 # zlib and OpenSSL (feature vendored) are linked statically, so the binary needs only libc.
 ENV LIBZ_SYS_STATIC=1
@@ -26,10 +26,11 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     touch src/lib.rs src/main.rs && \
     cargo build --locked --profile dist --features vendored && \
     cp target/dist/outboxd /outboxd
-COPY dev/lib.sh dev/sbom dev/
+COPY dev/lib.sh dev/
+COPY dev/release/sbom dev/release/
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/cache \
-    OUTBOXD_CACHE=/cache dev/sbom /outboxd.cdx.json
+    OUTBOXD_CACHE=/cache dev/release/sbom /outboxd.cdx.json
 
 FROM debian:bookworm-slim
 # Health checks and registration scripts that were written for Kafka Connect's images use curl.

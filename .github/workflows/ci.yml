@@ -56,5 +56,5 @@ jobs:
           path: |
             ~/.cache/outboxd
             /var/cache/outboxd
-          key: servers-${{ matrix.name }}-${{ hashFiles('dev/install*', 'dev/lib.sh', 'dev/*-packages') }}
+          key: servers-${{ matrix.name }}-${{ hashFiles('dev/install*', 'dev/lib.sh', 'dev/servers/*-packages') }}
       - run: ${{ matrix.command }}

@@ -65,7 +65,7 @@ jobs:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make release CPUS=${{ matrix.cpu }}
-      - run: dev/install-test target/release-files/*.deb
+      - run: dev/release/install-test target/release-files/*.deb
       - uses: actions/upload-artifact@v6
         with:
           name: files-${{ matrix.cpu }}

@@ -315,7 +315,7 @@ table.include.list=public.outbox
                 "-XX:+ExplicitGCInvokesConcurrent",
             ],
         };
-        let mut command = Command::new(dev_script_path("connect"));
+        let mut command = Command::new(dev_script_path("servers/connect"));
         match self.contender.is_exactly_once() {
             true => command.arg("distributed").arg(worker).args(heap),
             false => command.arg("alone").arg(worker).arg(connector).args(heap),

@@ -15,7 +15,7 @@
 #[path = "../../tests/support/mod.rs"]
 mod support;
 
-#[path = "../../tests/sqlserver/mod.rs"]
+#[path = "../../tests/mocks/sqlserver/mod.rs"]
 mod sqlserver_mock;
 
 mod audit;
@@ -60,7 +60,7 @@ use network::Link;
 use report::Report;
 use testbed::Testbed;
 
-/// Compares outboxd with Debezium. Run it under dev/with-network and dev/with-services.
+/// Compares outboxd with Debezium. Run it under dev/servers/with-network and dev/with-services.
 #[derive(Debug, Parser)]
 struct Arguments {
     #[command(subcommand)]

@@ -1,4 +1,4 @@
-//! The links between the relays and the servers, which `dev/with-network` creates.
+//! The links between the relays and the servers, which `dev/servers/with-network` creates.
 
 use crate::BenchOptions;
 use crate::machine;
@@ -29,7 +29,9 @@ impl Link {
         let prefix = format!("{milliseconds},");
         let found = links.split(' ').find_map(|link| link.strip_prefix(&prefix));
         let found = found.unwrap_or_else(|| {
-            panic!("no link has a round trip of {milliseconds} ms; see dev/with-network --help")
+            panic!(
+                "no link has a round trip of {milliseconds} ms; see dev/servers/with-network --help"
+            )
         });
         let mut fields = found.split(',');
         Self {

@@ -81,7 +81,7 @@ impl Testbed {
         let settings = SETTINGS.into_iter().chain(["listen_addresses=*"]);
         let status = Command::new("ip")
             .args(["netns", "exec", &network.namespace])
-            .arg(dev_script_path("postgres"))
+            .arg(dev_script_path("servers/postgres"))
             .arg("start")
             .arg(self.postgres.data_dir().parent().expect("a directory"))
             .arg("--")

@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn worker_is_named_in_text_and_json() {
-        let samples = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/config/forms");
+        let samples = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/data/config/forms");
         let connector = samples.join("worker-in-compose.json");
         let worker = samples.join("worker-in-compose.json.worker.yaml");
         let explanation = config::explain(&connector, Some(&worker), &[], &Default::default());

@@ -91,7 +91,7 @@ mod tests {
     /// Returns the values of a recording whose rows were sent by the snapshot and by the binlog.
     fn recorded_pairs(name: &str) -> Vec<(String, String)> {
         let path = format!(
-            "{}/tests/golden/mysql/{name}.json",
+            "{}/tests/data/golden/mysql/{name}.json",
             env!("CARGO_MANIFEST_DIR")
         );
         let text = std::fs::read_to_string(path).unwrap();

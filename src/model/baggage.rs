@@ -1,7 +1,7 @@
 //! W3C Baggage, in the form in which Debezium passes it on.
 //!
 //! Debezium has OpenTelemetry's Java library parse the value and write it again, so the header can
-//! differ from what the application stored. `tests/golden/baggage.json` records the results.
+//! differ from what the application stored. `tests/data/golden/baggage.json` records the results.
 
 use std::collections::BTreeMap;
 

@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn partitioning_matches_the_java_client() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/keys.csv");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/vectors/keys.csv");
         let text = std::fs::read_to_string(path).unwrap();
         let partition_of = |key: &[u8], count| Partitioner::Java.partition_of(key, count);
         let mut key_count = 0;

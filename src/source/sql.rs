@@ -6,7 +6,7 @@
 //! own module, and take their conditions and assignments from [`QueueSql`].
 //!
 //! Partial indexes that users have already created must keep matching the condition for pending
-//! rows. `tests/sql/snapshots` shows the effect of any change on each database's statements.
+//! rows. `tests/data/sql` shows the effect of any change on each database's statements.
 
 pub(in crate::source) mod backlog;
 mod checklist;

@@ -209,7 +209,7 @@ mod tests {
     fn context_is_reused_only_if_it_is_equal_idle_and_has_refused_nothing() {
         let authorities = concat!(
             env!("CARGO_MANIFEST_DIR"),
-            "/tests/config/stores/authorities.pem"
+            "/tests/data/config/stores/authorities.pem"
         );
         let options = ClientTlsOptions {
             ca: Some(Pem::File(authorities.into())),

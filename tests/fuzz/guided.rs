@@ -1,6 +1,6 @@
 //! The libFuzzer entry point for coverage-guided fuzzing.
 //!
-//! `dev/fuzz` builds and runs it. `OUTBOXD_FUZZ_TARGET` selects the target.
+//! `dev/checks/fuzz` builds and runs it. `OUTBOXD_FUZZ_TARGET` selects the target.
 
 #![no_main]
 #![allow(clippy::unwrap_used, reason = "a target fails by panicking")]

@@ -8,7 +8,7 @@
     reason = "tests fail by panicking and print their measurements"
 )]
 
-#[path = "../sqlserver/mod.rs"]
+#[path = "../mocks/sqlserver/mod.rs"]
 mod sqlserver_mock;
 #[path = "../support/mod.rs"]
 mod support;

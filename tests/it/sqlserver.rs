@@ -1,7 +1,7 @@
 //! Tests of the SQL Server source.
 //!
 //! The tests in `any_server` can also run against a real server. The others inject faults into the
-//! mock in `tests/sqlserver`.
+//! mock in `tests/mocks/sqlserver`.
 
 mod any_server;
 pub mod cdc;

@@ -1,4 +1,4 @@
-//! Compares outboxd with the test vectors in `tests/vectors`.
+//! Compares outboxd with the test vectors in `tests/data/vectors`.
 //!
 //! The vectors record how java.util.regex evaluates patterns, and how Debezium's SQL Server
 //! connector converts values. `make vectors` repeats the first comparison with random patterns.
@@ -67,7 +67,7 @@ fn regex_patterns_match_java_or_are_rejected() {
 /// The source renders each value as text, which is then converted like a PostgreSQL column value.
 #[test]
 fn sql_server_values_match_debezium() {
-    let path = project_dir().join("tests/vectors/sqlserver.jsonl");
+    let path = project_dir().join("tests/data/vectors/sqlserver.jsonl");
     let lines = std::fs::read_to_string(path).expect("read the test vectors");
     assert!(lines.lines().count() > 100);
     for line in lines.lines() {

@@ -14,7 +14,7 @@ pub type Effect = Result<String, String>;
 /// The maximum time to wait for a fault to have a visible effect.
 pub const EFFECT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Returns a setting that `dev/chaos` passes, such as `MINUTES`, unless it is empty.
+/// Returns a setting that `dev/checks/chaos` passes, such as `MINUTES`, unless it is empty.
 pub fn setting<T: FromStr>(name: &str) -> Option<T> {
     let text = std::env::var(format!("OUTBOXD_CHAOS_{name}")).ok();
     let text = text.filter(|text| !text.is_empty())?;
@@ -22,7 +22,7 @@ pub fn setting<T: FromStr>(name: &str) -> Option<T> {
     Some(value.unwrap_or_else(|_| panic!("{text} is not a valid value for {name}")))
 }
 
-/// Returns whether `dev/chaos` asks for exactly-once delivery.
+/// Returns whether `dev/checks/chaos` asks for exactly-once delivery.
 pub fn is_exactly_once() -> bool {
     setting::<u8>("EXACTLY_ONCE").is_some_and(|value| value != 0)
 }

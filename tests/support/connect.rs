@@ -37,7 +37,7 @@ impl ConnectWorker {
     fn start_with(kafka: &DedicatedKafka, arguments: &[&str]) -> Self {
         let dir = scratch_dir("connect");
         let start = ["start", dir.to_str().unwrap(), &kafka.address()];
-        let port = run_dev_script("connect", &[&start, arguments].concat());
+        let port = run_dev_script("servers/connect", &[&start, arguments].concat());
         Self {
             dir,
             address: format!("127.0.0.1:{port}"),
@@ -147,6 +147,6 @@ impl Drop for ConnectWorker {
                 tail.join("\n")
             );
         }
-        run_dev_script("connect", &["stop", self.dir.to_str().unwrap()]);
+        run_dev_script("servers/connect", &["stop", self.dir.to_str().unwrap()]);
     }
 }

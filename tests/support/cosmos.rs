@@ -1,4 +1,4 @@
-//! Runs the Azure Cosmos DB mock (`tests/cosmos`) and writes to it with Microsoft's client.
+//! Runs the Azure Cosmos DB mock (`tests/mocks/cosmos`) and writes to it with Microsoft's client.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -28,12 +28,12 @@ impl MockCosmos {
     /// Starts the mock with an orders container that has the given settings.
     pub fn start_with(settings: &str, options: &[&str]) -> Self {
         let container = format!("{},{settings}", Self::CONTAINER);
-        let mut process = Command::new(dev_script_path("cosmos"))
+        let mut process = Command::new(dev_script_path("servers/cosmos"))
             .args(["run", &container])
             .args(options)
             .stdout(Stdio::piped())
             .spawn()
-            .expect("run dev/cosmos");
+            .expect("run dev/servers/cosmos");
         let mut lines =
             BufReader::new(process.stdout.take().expect("stdout should be piped")).lines();
         let mut line = |name: &str| {
@@ -74,7 +74,7 @@ impl MockCosmos {
         arguments.extend([
             "--first", &first, "--orders", &orders, "--events", &events, "--name", id_prefix,
         ]);
-        let output = run_dev_script("cosmos", &arguments);
+        let output = run_dev_script("servers/cosmos", &arguments);
         let lines = output
             .lines()
             .map(|line| line.split_once(' ').expect("line should have two fields"));

@@ -54,7 +54,7 @@ pub const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Reserves a port for a program that cannot choose its own. No other test in this run gets the
 /// same port.
 pub fn free_port() -> u16 {
-    services::run_dev_script("free-port", &[])
+    services::run_dev_script("servers/free-port", &[])
         .parse()
         .expect("parse the port")
 }

@@ -52,7 +52,7 @@ const CONNECTOR_FILE: &str = "connector.json";
 pub const TIMER_SPEEDUP_VAR: &str = "OUTBOXD_TEST_HURRY";
 const BOOTSTRAP_OVERRIDE: &str = "producer.override.bootstrap.servers";
 
-/// Returns the release binary that `dev/check-memory` tests instead of the debug build, if any.
+/// Returns the release binary that `dev/checks/memory` tests instead of the debug build, if any.
 pub fn release_binary() -> Option<PathBuf> {
     std::env::var_os("OUTBOXD_TEST_RELEASE_BINARY").map(PathBuf::from)
 }
@@ -556,7 +556,7 @@ impl std::fmt::Display for CommandOutput {
 
 /// Runs the tests that are meant for a real service, with the binary under test.
 pub fn run_live_suite(service: &str, variables: &[(&str, &str)]) -> CommandOutput {
-    let script = super::services::dev_script_path(&format!("test-{service}"));
+    let script = super::services::dev_script_path(&format!("checks/test-{service}"));
     let output = Command::new(script)
         .env("OUTBOXD_TEST_BINARY", env!("CARGO_BIN_EXE_outboxd"))
         .envs(variables.iter().copied())

@@ -1,10 +1,10 @@
-//! Collects the T-SQL that commands print, for `dev/check-tsql`.
+//! Collects the T-SQL that commands print, for `dev/checks/tsql`.
 
 #[allow(
     clippy::duplicate_mod,
     reason = "the benchmarks use this module without the mock"
 )]
-#[path = "../sqlserver/statement_log.rs"]
+#[path = "../mocks/sqlserver/statement_log.rs"]
 mod statement_log;
 
 use super::outboxd::{CommandOutput, Setup};

@@ -28,7 +28,7 @@ impl SchemaRegistry {
     /// unique to the test. To simulate an outage, put a proxy in front of it.
     pub fn shared() -> Self {
         let dir = shared_dir("registry", |dir| {
-            run_dev_script("registry", &["start", dir.to_str().unwrap()]);
+            run_dev_script("servers/registry", &["start", dir.to_str().unwrap()]);
         });
         let port = std::fs::read_to_string(dir.join("port")).expect("read the port");
         Self {
@@ -135,7 +135,7 @@ impl SchemaRegistry {
         let file = scratch_dir("avro").join("records.jsonl");
         std::fs::write(&file, input).expect("write the records");
         let read = ["read", &self.confluent_url(), file.to_str().unwrap()];
-        let output = run_dev_script("registry", &read);
+        let output = run_dev_script("servers/registry", &read);
         let mut values = output.lines().map(|it| serde_json::from_str(it).unwrap());
         std::iter::from_fn(|| values.next().zip(values.next())).collect()
     }

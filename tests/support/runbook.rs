@@ -200,7 +200,7 @@ pub fn create_bin_dir(dir: &Path) -> PathBuf {
     std::fs::create_dir(&dir).expect("create the bin directory");
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_outboxd"), dir.join("outboxd"))
         .expect("create a symlink to the binary");
-    let kafka_tool = dev_script_path("kafka-tool");
+    let kafka_tool = dev_script_path("servers/kafka-tool");
     for tool in KAFKA_TOOLS {
         let file = dir.join(format!("kafka-{tool}.sh"));
         let script = format!("#!/bin/sh\nexec {} {tool} \"$@\"\n", kafka_tool.display());

@@ -1,4 +1,4 @@
-//! Runs the Azure Service Bus mock (`tests/servicebus`) and reads the messages it accepted.
+//! Runs the Azure Service Bus mock (`tests/mocks/servicebus`) and reads the messages it accepted.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};

@@ -200,7 +200,10 @@ impl DedicatedPostgres {
 
     /// Stops the server and waits for it to exit. `mode` is `fast`, `immediate` or `kill`.
     pub fn stop(&self, mode: &str) {
-        run_dev_script("postgres", &["stop", self.dir.to_str().unwrap(), mode]);
+        run_dev_script(
+            "servers/postgres",
+            &["stop", self.dir.to_str().unwrap(), mode],
+        );
     }
 
     /// Restarts a stopped server with the same data and port.
@@ -210,7 +213,7 @@ impl DedicatedPostgres {
 
     /// Stops PostgreSQL 17, runs `pg_upgrade`, and starts version 18 on the same port.
     pub fn upgrade(&self) {
-        run_dev_script("postgres", &["upgrade", self.dir.to_str().unwrap()]);
+        run_dev_script("servers/postgres", &["upgrade", self.dir.to_str().unwrap()]);
         self.restart(&[]);
     }
 
@@ -228,7 +231,7 @@ impl DedicatedPostgres {
         }
 
         let dir = self.dir.to_str().unwrap();
-        run_dev_script("postgres", &["set-xid", dir, &xid.to_string()]);
+        run_dev_script("servers/postgres", &["set-xid", dir, &xid.to_string()]);
         self.restart(&[]);
     }
 
@@ -318,7 +321,7 @@ fn start_postgres(dir: &Path, arguments: &[&str], settings: &[&str]) -> u16 {
     for setting in settings {
         command.extend(["-c", setting]);
     }
-    run_dev_script("postgres", &command)
+    run_dev_script("servers/postgres", &command)
         .parse()
         .expect("parse the port")
 }
@@ -337,9 +340,10 @@ pub fn dev_script_path(script: &str) -> PathBuf {
     Path::new(&required_env("OUTBOXD_TEST_DEV")).join(script)
 }
 
-/// Returns the path of a program that `dev/tool` provides, or skips the test if there is none.
+/// Returns the path of a program that `dev/servers/tool` provides, or skips the test if there is
+/// none.
 pub fn tool_path(name: &str) -> PathBuf {
-    let path = run_dev_script("tool", &[name]);
+    let path = run_dev_script("servers/tool", &[name]);
     if path.is_empty() {
         skip_test(&format!(
             "{name} is not installed, and this distribution has no package"

@@ -116,7 +116,7 @@ impl Brokers {
     }
 }
 
-/// Starts a broker, with one further option of `dev/kafka`.
+/// Starts a broker, with one further option of `dev/servers/kafka`.
 fn start_broker(
     id: i32,
     controller: &Listener,

@@ -46,16 +46,16 @@ impl Server {
         server
     }
 
-    /// Runs a command of `dev/mysql`, and returns its output.
+    /// Runs a command of `dev/servers/mysql`, and returns its output.
     fn run(&self, name: &str, arguments: &[&str]) -> String {
         let mut command = Command::new("env");
         if let Some(namespace) = &self.namespace {
             command.args(["ip", "netns", "exec", namespace]);
         }
-        command.arg(dev_script_path("mysql")).arg(name);
+        command.arg(dev_script_path("servers/mysql")).arg(name);
         let command = command.arg(&self.dir).args(arguments);
         let output = command.stderr(Stdio::inherit()).output().expect("a script");
-        assert!(output.status.success(), "dev/mysql {name} failed");
+        assert!(output.status.success(), "dev/servers/mysql {name} failed");
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 

@@ -89,7 +89,7 @@ debezium.sink.rabbitmq.exchange={name}
             command = Command::new(binary);
             command.args(["run", FILE]).env("OUTBOXD_HTTP_PORT", "0");
         } else {
-            command = Command::new(dev_script_path("debezium-server"));
+            command = Command::new(dev_script_path("servers/debezium-server"));
             command.args([FILE, "-Xms2g", "-Xmx2g", "-XX:+UseParallelGC"]);
         }
         let log = File::create(self.dir.join("log")).expect("a log");

@@ -42,7 +42,7 @@ fn every_debezium_property_has_a_status() {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for kind in ["connector", "server", "worker"] {
         // The options that Debezium, Debezium Server or Kafka Connect define for this kind of file.
-        for key in read_project_file(&format!("tests/config/{kind}.txt")).lines() {
+        for key in read_project_file(&format!("tests/data/config/{kind}.txt")).lines() {
             let explanation = explain_with_key(kind, key);
             let mut matches = explanation
                 .properties

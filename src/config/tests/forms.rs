@@ -1,11 +1,11 @@
-//! Tests for the sample files in `tests/config/forms`, one for each common input format.
+//! Tests for the sample files in `tests/data/config/forms`, one for each common input format.
 //!
 //! A sample `x` can have these companion files:
 //!
 //! - `x.worker.yaml`: the Kafka Connect worker configuration.
 //! - `x.env`: environment variables for the process.
 //! - `x.refused`: the expected errors, if the sample must be rejected.
-//! - `recorded/x.json`: Debezium's records, as described in `tests/golden/README.md`.
+//! - `recorded/x.json`: Debezium's records, as described in `tests/data/golden/README.md`.
 //!   `src/relay/wal/peek/tests/samples.rs` compares outboxd's with them.
 //!
 //! A sample named `x.only.env` consists of environment variables only and runs without a file.
@@ -14,7 +14,7 @@ use super::*;
 use crate::config::report::ConfigReport;
 
 fn samples_dir() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/config/forms")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/config/forms")
 }
 
 /// Returns the environment to load the sample with.

@@ -304,7 +304,7 @@ fn replaced_store_is_reloaded() {
 
     std::fs::write(
         &file,
-        std::fs::read_to_string("tests/config/stores/authorities.pem").unwrap(),
+        std::fs::read_to_string("tests/data/config/stores/authorities.pem").unwrap(),
     )
     .unwrap();
     let renewed = options.renewal.as_ref().unwrap().read(&options).unwrap();

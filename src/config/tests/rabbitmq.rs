@@ -148,7 +148,7 @@ fn rotated_login_is_reread() {
 
 #[test]
 fn replaced_store_is_reread_and_a_missing_one_is_kept() {
-    let authorities = &std::fs::read_to_string("tests/config/stores/authorities.pem").unwrap();
+    let authorities = &std::fs::read_to_string("tests/data/config/stores/authorities.pem").unwrap();
     let first = authorities
         .split_inclusive("-----END CERTIFICATE-----")
         .next();

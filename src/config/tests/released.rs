@@ -1,6 +1,6 @@
 //! Checks that the configurations of the last release still load.
 //!
-//! `tests/config/released/` contains the files that it shipped. They are never edited.
+//! `tests/data/config/released/` contains the files that it shipped. They are never edited.
 
 use super::*;
 
@@ -21,7 +21,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn configs_of_the_last_release_still_load() {
-    let files = files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/config/released"));
+    let files = files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/config/released"));
     let service_bus_connection =
         "Endpoint=sb://shop.servicebus.windows.net/;SharedAccessKeyName=send;SharedAccessKey=a2V5";
     let environment = Environment::from([

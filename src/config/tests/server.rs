@@ -151,7 +151,8 @@ fn every_line_is_explained_without_showing_secrets() {
 
 #[test]
 fn every_line_of_a_real_world_file_is_explained() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/config/real-world.properties");
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/config/real-world.properties");
     let fixture = ConfigFixture::new_key(
         "application.properties",
         &std::fs::read_to_string(path).unwrap(),

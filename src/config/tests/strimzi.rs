@@ -99,7 +99,7 @@ fn oauth_with_a_client_secret_is_imported_with_the_endpoints_ca() {
     let fixture = with_resource(&[TLS, &oauth], &[]);
     let file = fixture.dir.path().join("secrets/ca/endpoint.pem");
 
-    let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/config/stores");
+    let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/config/stores");
     std::fs::copy(stores.join("authorities.pem"), &file).unwrap();
     assert!(
         sink_options::<KafkaOptions>(&fixture.config())

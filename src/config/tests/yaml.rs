@@ -1,4 +1,5 @@
-//! Checks that the YAML and env samples in `tests/config/forms/` match their plain equivalents.
+//! Checks that the YAML and env samples in `tests/data/config/forms/` match their plain
+//! equivalents.
 
 use super::*;
 
@@ -48,7 +49,7 @@ const SERVER_SETTINGS: [(&str, &str); 8] = [
 ];
 
 fn sample_path(name: &str) -> PathBuf {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/config/forms");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/config/forms");
     dir.join(name)
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Debezium does not evaluate the expression (`PostgresDefaultValueConverter`). A function call
 //! yields a placeholder for the type, and anything else yields the first quoted text or, failing
-//! that, the whole expression. The results are recorded in `tests/golden/recordings/defaults-*`.
+//! that, the whole expression. The results are recorded in
+//! `tests/data/golden/recordings/defaults-*`.
 
 use std::borrow::Cow;
 

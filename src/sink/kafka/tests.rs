@@ -722,7 +722,7 @@ async fn keys_go_to_the_partitions_that_librdkafka_selects() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trust_store_leaves_no_error_for_the_threads_other_tls_connections() {
-    let authorities = &std::fs::read_to_string("tests/config/stores/authorities.pem").unwrap();
+    let authorities = &std::fs::read_to_string("tests/data/config/stores/authorities.pem").unwrap();
     let properties = [
         ("security.protocol", "SSL"),
         ("ssl.ca.pem", authorities.as_str()),

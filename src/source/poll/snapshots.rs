@@ -1,4 +1,4 @@
-//! Compares the SQL that each database generates with the files in `tests/sql/snapshots`.
+//! Compares the SQL that each database generates with the files in `tests/data/sql`.
 //!
 //! Existing partial indexes must match the conditions for pending rows, and the replicas of a rolling
 //! upgrade must contend for the same locks. After a deliberate change, run the tests with
@@ -216,7 +216,7 @@ impl StatementSnapshot {
     }
 
     pub(in crate::source) fn assert_matches(&self, file: &str) {
-        let path = Path::new("tests/sql/snapshots").join(file);
+        let path = Path::new("tests/data/sql").join(file);
         if std::env::var_os("OUTBOXD_TEST_UPDATE_SNAPSHOTS").is_some() {
             std::fs::write(&path, &self.text).unwrap();
         }

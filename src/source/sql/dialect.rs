@@ -20,7 +20,7 @@ use crate::source::table::Table;
 ///   hides a pending row from every read (rule R8).
 /// - **Times come from the database's clock,** never from outboxd's.
 /// - **The text is stable.** Users have created partial indexes that match the condition for pending
-///   rows. `tests/sql/snapshots` shows the effect of a change.
+///   rows. `tests/data/sql` shows the effect of a change.
 pub(in crate::source) trait Dialect: Sync {
     /// Returns a name as a quoted identifier.
     fn quote(&self, name: &str) -> String;

@@ -1,7 +1,7 @@
 //! The schema default that Debezium derives from a column's default definition.
 //!
 //! Debezium does not evaluate the definition (`SqlServerDefaultValueConverter`), but cuts a value out
-//! of its text. The results are recorded in `tests/vectors/sqlserver-defaults.jsonl`.
+//! of its text. The results are recorded in `tests/data/vectors/sqlserver-defaults.jsonl`.
 
 use crate::source::sql::time_text::{format_time_of_day, parse_time, parse_time_of_day};
 
@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn defaults_match_debezium() {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
-        let vectors = root.join("tests/vectors/sqlserver-defaults.jsonl");
+        let vectors = root.join("tests/data/vectors/sqlserver-defaults.jsonl");
         let vectors = std::fs::read_to_string(vectors).unwrap();
         assert!(vectors.lines().count() > 40);
         for line in vectors.lines() {

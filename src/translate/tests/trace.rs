@@ -45,7 +45,10 @@ fn headers_precede_the_id_and_are_bare_with_every_converter() {
 
 #[test]
 fn baggage_matches_the_debezium_recording() {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/baggage.json");
+    let file = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/data/golden/baggage.json"
+    );
     let text = std::fs::read_to_string(file).unwrap();
     let recording: serde_json::Value = serde_json::from_str(&text).unwrap();
     let translator = &mut translator(traced("content", ""));

@@ -1,4 +1,5 @@
-//! Runs the samples in `tests/config/forms/` that depend on the command line or the environment.
+//! Runs the samples in `tests/data/config/forms/` that depend on the command line or the
+//! environment.
 //!
 //! Unit tests load all samples; `src/config/tests/forms.rs` describes their companion files.
 
@@ -12,7 +13,7 @@ use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 
 fn sample_path(file: &str) -> PathBuf {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/config/forms");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/config/forms");
     dir.join(file)
 }
 

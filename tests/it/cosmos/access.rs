@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::support::cosmos::{MockCosmos, event_document};
 
-/// See `tests/cosmos/imitation/access.py`.
+/// See `tests/mocks/cosmos/imitation/access.py`.
 pub(super) const READ_ONLY_KEY: &str = "cmVhZC1vbmx5IGtleSBvZiB0aGUgbW9jaw==";
 
 #[tokio::test(flavor = "multi_thread")]

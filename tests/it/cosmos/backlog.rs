@@ -17,7 +17,7 @@ use crate::support::{eventually, memory, topic};
 
 const EVENTS_PER_ORDER: usize = 10;
 
-/// Reads a numeric environment variable set by `dev/chaos`.
+/// Reads a numeric environment variable set by `dev/checks/chaos`.
 fn read_chaos_setting(name: &str, default: usize) -> usize {
     let text = std::env::var(format!("OUTBOXD_CHAOS_{name}")).unwrap_or_default();
     match text.as_str() {

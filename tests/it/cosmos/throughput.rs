@@ -45,7 +45,7 @@ async fn backlog_within_budget_does_not_throttle_the_application() {
     ];
     let count = orders.to_string();
     arguments.extend(["--orders", &count, "--events", "1", "--pause", "0.2"]);
-    run_dev_script("cosmos", &arguments);
+    run_dev_script("servers/cosmos", &arguments);
     cosmos.wait_until_published().await;
     assert_eq!(outboxd.stop().await, 0);
     assert_eq!(outboxd.stdout().lines().count(), events + orders);

@@ -34,7 +34,7 @@ impl Database {
     /// Starts the cluster, with the application's tables and publication.
     pub async fn start(relay_password: &str) -> Self {
         let dir = scratch_dir("patroni");
-        let port = run_dev_script("patroni", &["start", dir.to_str().unwrap()]);
+        let port = run_dev_script("servers/patroni", &["start", dir.to_str().unwrap()]);
         let port = port.parse().expect("parse the port");
         let database = Self { dir, port };
         database.wait_for_roles().await;
@@ -265,7 +265,7 @@ impl Database {
 
     fn run_script(&self, command: &str, arguments: &[&str]) -> String {
         let prefix = [command, self.dir.to_str().unwrap()];
-        run_dev_script("patroni", &[&prefix, arguments].concat())
+        run_dev_script("servers/patroni", &[&prefix, arguments].concat())
     }
 }
 

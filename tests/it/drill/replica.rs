@@ -52,7 +52,7 @@ impl Product {
                 command
             }
             Self::Debezium => {
-                let mut command = Command::new(dev_script_path("connect"));
+                let mut command = Command::new(dev_script_path("servers/connect"));
                 command.arg("distributed").arg(worker_file);
                 command.args(["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
                 command

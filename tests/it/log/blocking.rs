@@ -132,14 +132,17 @@ impl Standby {
         );
         let dir = self.dir.to_str().expect("the path should be valid UTF-8");
         let settings = ["-c", &primary, "-c", "wal_receiver_status_interval=0"];
-        run_dev_script("postgres", &[&["start", dir, "--"], &settings[..]].concat());
+        run_dev_script(
+            "servers/postgres",
+            &[&["start", dir, "--"], &settings[..]].concat(),
+        );
     }
 }
 
 impl Drop for Standby {
     fn drop(&mut self) {
         let dir = self.dir.to_str().expect("the path should be valid UTF-8");
-        run_dev_script("postgres", &["stop", dir, "kill"]);
+        run_dev_script("servers/postgres", &["stop", dir, "kill"]);
     }
 }
 

@@ -58,7 +58,7 @@ enum GapMode {
 }
 
 impl ChaosRun {
-    /// Reads the variables set by `dev/chaos`.
+    /// Reads the variables set by `dev/checks/chaos`.
     fn from_environment() -> Self {
         Self {
             seed: seed(),

@@ -1,11 +1,12 @@
 //! Compares outboxd's records byte for byte with recordings of a real Debezium.
 //!
-//! See `tests/golden/README.md`. `make golden CASE=name` runs one case and shows the differences.
+//! See `tests/data/golden/README.md`. `make golden CASE=name` runs one case and shows the
+//! differences.
 
 pub mod avro;
 pub mod case;
 mod changes;
-#[path = "../../golden/compare.rs"]
+#[path = "../../data/golden/compare.rs"]
 pub mod compare;
 mod defaults;
 mod varying;

@@ -1,6 +1,7 @@
 //! Compares outboxd's records byte for byte with recordings of Debezium's MySQL connector.
 //!
-//! See `tests/golden/README.md`. `make golden CASE=name` runs one case and shows the differences.
+//! See `tests/data/golden/README.md`. `make golden CASE=name` runs one case and shows the
+//! differences.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -20,11 +20,11 @@ fn run(command: &mut Command) -> String {
 /// Builds the contents of a release archive around the binary under test and returns the directory.
 fn build_release_directory() -> PathBuf {
     let directory = scratch_dir("release").join("outboxd");
-    let mut package = Command::new(dev_script_path("package"));
+    let mut package = Command::new(dev_script_path("release/package"));
     run(package
         .args(["folder", env!("CARGO_BIN_EXE_outboxd")])
         .arg(&directory));
-    // Use a placeholder SBOM, because `dev/release` takes a minute to generate the real one.
+    // Use a placeholder SBOM, because `dev/release/build` takes a minute to generate the real one.
     std::fs::write(directory.join("outboxd.cdx.json"), "{}").expect("the SBOM is written");
     directory
 }
@@ -61,7 +61,7 @@ fn links_resolve_and_debian_package_has_same_files() {
         }
     }
     let file = directory.with_extension("deb");
-    let mut package = Command::new(dev_script_path("package"));
+    let mut package = Command::new(dev_script_path("release/package"));
     package.arg("deb").arg(&directory).arg("x86_64").arg(&file);
     run(package.arg("-Znone"));
     let listing = run(Command::new("dpkg-deb").arg("--contents").arg(&file));
@@ -90,7 +90,7 @@ fn cross_compiled_archive_gets_man_pages_from_native_binary() {
     // Like a binary for another architecture, this file cannot run here.
     let foreign = directory.join("foreign");
     std::fs::write(&foreign, "arm64").expect("the file is written");
-    let mut package = Command::new(dev_script_path("package"));
+    let mut package = Command::new(dev_script_path("release/package"));
     package.arg("folder").arg(&foreign).arg(&directory);
     run(package.arg(env!("CARGO_BIN_EXE_outboxd")));
     let read = |file| std::fs::read_to_string(directory.join(file)).expect(file);

@@ -1,4 +1,5 @@
-//! Tests of the Helm chart. `dev/manifests` validates its output against the Kubernetes schemas.
+//! Tests of the Helm chart. `dev/checks/manifests` validates its output against the Kubernetes
+//! schemas.
 
 mod delivery;
 mod monitoring;
@@ -46,7 +47,7 @@ impl Release {
 
     /// Renders the chart with Helm's flags, whose files are relative to `dir`.
     pub fn render_with_flags(dir: &Path, flags: &[String]) -> Result<Self, String> {
-        let mut helm = Command::new(dev_script_path("helm"));
+        let mut helm = Command::new(dev_script_path("release/helm"));
         helm.current_dir(dir);
         // Unlike `helm template`, this also renders the notes. It does not connect to a cluster.
         helm.args(["install", "relay", "--dry-run=client"]);

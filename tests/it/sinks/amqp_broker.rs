@@ -18,13 +18,16 @@ struct Artemis {
 impl Artemis {
     fn start() -> Self {
         let folder = scratch_dir("artemis");
-        let port = run_dev_script("artemis", &["start", folder.to_str().unwrap()]);
+        let port = run_dev_script("servers/artemis", &["start", folder.to_str().unwrap()]);
         Self { folder, port }
     }
 
     fn run(&self, args: &[&str]) -> String {
         let folder = self.folder.to_str().unwrap();
-        run_dev_script("artemis", &[&args[..1], &[folder], &args[1..]].concat())
+        run_dev_script(
+            "servers/artemis",
+            &[&args[..1], &[folder], &args[1..]].concat(),
+        )
     }
 
     fn read(&self) -> Vec<AcceptedMessage> {

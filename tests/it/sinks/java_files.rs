@@ -225,7 +225,7 @@ impl SecuredBroker {
         let file = self.jaas_file.with_file_name("client.properties");
         std::fs::write(&file, to_properties("", trust, key)).unwrap();
 
-        let output = Command::new(dev_script_path("kafka-tool"))
+        let output = Command::new(dev_script_path("servers/kafka-tool"))
             .args(["topics", "--list", "--bootstrap-server"])
             .arg(self.kafka.secured_address(Listener::MutualTls))
             .arg("--command-config")

@@ -137,7 +137,7 @@ async fn partition_added_late_causes_no_dead_letters() {
         async |kafka, topic| {
             let partitions = ["--alter", "--topic", topic, "--partitions", "2"];
             let topics = ["topics", "--bootstrap-server", kafka];
-            run_dev_script("kafka-tool", &[&topics[..], &partitions].concat());
+            run_dev_script("servers/kafka-tool", &[&topics[..], &partitions].concat());
         },
     )
     .await;

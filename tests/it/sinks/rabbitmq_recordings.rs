@@ -1,4 +1,5 @@
-//! Compares messages with those that Debezium Server sent to RabbitMQ; see tests/golden/README.md.
+//! Compares messages with those that Debezium Server sent to RabbitMQ; see
+//! tests/data/golden/README.md.
 
 use crate::support::database::TestDatabase;
 use crate::support::rabbitmq::VirtualHost;
@@ -6,7 +7,7 @@ use crate::support::services::{Services, run_dev_script};
 
 const RECORDER: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/tests/golden/record_rabbitmq.py"
+    "/tests/data/golden/record_rabbitmq.py"
 );
 
 #[tokio::test(flavor = "multi_thread")]

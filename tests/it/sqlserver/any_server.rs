@@ -1,4 +1,4 @@
-//! Tests that use only SQL, so that `dev/test-sqlserver` can run them against a real server.
+//! Tests that use only SQL, so that `dev/checks/test-sqlserver` can run them against a real server.
 
 mod adopt;
 mod audit;

@@ -15,5 +15,5 @@ async fn every_command_of_kafka_connect_py_works() {
     let worker = WorkerSetup::new(&database).start().await;
     let url = format!("http://{}", worker.api.address);
     let config = Value::from(connector).to_string();
-    run_dev_script("connect", &["client", &url, &config]);
+    run_dev_script("servers/connect", &["client", &url, &config]);
 }

@@ -1,4 +1,5 @@
-//! Replays the requests of `tests/connect/`, and compares outboxd's answers with Kafka Connect's.
+//! Replays the requests of `tests/data/connect/`, and compares outboxd's answers with Kafka
+//! Connect's.
 //!
 //! `differences.json` lists the deliberate differences, apart from those that apply to every answer.
 
@@ -167,7 +168,7 @@ async fn answers_and_stored_records_match_those_of_kafka_connect() {
     let worker = setup.start().await;
     let address = &worker.api.address;
     let [exchanges, differences] = ["exchanges.jsonl", "differences.json"].map(|file| {
-        std::fs::read_to_string(project_dir().join("tests/connect").join(file))
+        std::fs::read_to_string(project_dir().join("tests/data/connect").join(file))
             .expect(file)
             .replace("<WORKER>", address)
             .replace("<DATABASE>", &database.name)

@@ -40,7 +40,7 @@ fn consequences_of_a_failure_are_omitted() {
 
 #[test]
 fn json_has_a_line_for_each_file() {
-    let output = check("--json mysql-outbox.json ../tests/config/forms/mongodb.json");
+    let output = check("--json mysql-outbox.json ../tests/data/config/forms/mongodb.json");
     assert_eq!(output.code, 2, "{output:?}");
 
     let parse = |line: &str| serde_json::from_str::<Value>(line).unwrap();

@@ -27,7 +27,7 @@ fn assert_accepted(file: &Path, worker: Option<PathBuf>) {
 /// Copies the worker file for brokers with a private CA into `dir`, together with the secret files
 /// that it references. Returns the path of the copy.
 fn write_private_ca_worker_file(dir: &Path) -> PathBuf {
-    let authorities = project_dir().join("tests/config/stores/authorities.pem");
+    let authorities = project_dir().join("tests/data/config/stores/authorities.pem");
     std::fs::copy(authorities, dir.join("ca.crt")).unwrap();
     std::fs::write(dir.join("password"), "hunter2").unwrap();
 
@@ -75,7 +75,7 @@ fn example_in_the_manual_has_no_rejected_or_unknown_options() {
 
 #[test]
 fn explain_prints_why_a_file_is_refused() {
-    let file = project_dir().join("tests/config/forms/mongodb.json");
+    let file = project_dir().join("tests/data/config/forms/mongodb.json");
     let expected = std::fs::read_to_string(file.with_extension("json.refused")).unwrap();
     let expected = expected.replace("FILE", file.to_str().unwrap());
 

@@ -50,7 +50,7 @@ impl CoordinatorFault {
 }
 
 impl Brokers {
-    /// Returns the number of brokers that `dev/chaos` asks for.
+    /// Returns the number of brokers that `dev/checks/chaos` asks for.
     pub fn configured_count() -> usize {
         match setting("BROKERS").unwrap_or(1) {
             count @ (1 | DedicatedCluster::BROKER_COUNT) => count,

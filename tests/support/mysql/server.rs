@@ -1,4 +1,4 @@
-//! A MySQL or MariaDB server of `dev/mysql`.
+//! A MySQL or MariaDB server of `dev/servers/mysql`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,7 +31,8 @@ impl Server {
         Self::shared_in("mysql-mariadb", &["--version", MARIADB])
     }
 
-    /// Like [`Self::shared`], for the server of this name, which has these options of `dev/mysql`.
+    /// Like [`Self::shared`], for the server of this name, which has these options of
+    /// `dev/servers/mysql`.
     pub fn shared_in(name: &str, arguments: &[&str]) -> Self {
         let dir = shared_dir(name, |dir| {
             run("start", dir, arguments);
@@ -208,7 +209,7 @@ fn run(command: &str, dir: &Path, arguments: &[&str]) {
         skip_test("MySQL is available only for x86-64");
     }
     let dir = dir.to_str().unwrap();
-    run_dev_script("mysql", &[&[command, dir], arguments].concat());
+    run_dev_script("servers/mysql", &[&[command, dir], arguments].concat());
 }
 
 fn read(dir: &Path, file: &str) -> String {

@@ -54,7 +54,7 @@ impl Client {
     pub(super) fn connect(url: &str) -> Self {
         let mut child = Command::new(dev_script_path("rabbitmq"))
             .arg("python")
-            .arg(dev_script_path("../tests/rabbitmq/client.py"))
+            .arg(dev_script_path("../tests/support/rabbitmq/client.py"))
             .arg(url)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -64,7 +64,7 @@ impl Client {
         Self { child, output }
     }
 
-    /// Calls a method of `tests/rabbitmq/client.py`, and panics if it fails.
+    /// Calls a method of `tests/support/rabbitmq/client.py`, and panics if it fails.
     pub(super) fn call(&mut self, method: &str, arguments: &Value) -> Value {
         let input = self.child.stdin.as_mut().expect("stdin should be piped");
         writeln!(input, "{}", json!([method, arguments])).expect("write to the RabbitMQ client");

@@ -83,7 +83,7 @@ impl DedicatedKafka {
     pub(in crate::support) fn shared(name: &str, arguments: &[&str]) -> Self {
         let dir = shared_dir(name, |dir| {
             let start = ["start", dir.to_str().unwrap()];
-            run_dev_script("kafka", &[&start, arguments].concat());
+            run_dev_script("servers/kafka", &[&start, arguments].concat());
         });
         Self::attach(dir, Reuse::Shared)
     }
@@ -104,7 +104,8 @@ impl DedicatedKafka {
         port.trim().parse().expect("parse the port")
     }
 
-    /// Starts a broker with additional `dev/kafka start` arguments, such as `--prop name=value`.
+    /// Starts a broker with additional `dev/servers/kafka start` arguments, such as
+    /// `--prop name=value`.
     pub fn start_with(arguments: &[&str]) -> Self {
         Self::start_in(scratch_dir("kafka"), arguments)
     }
@@ -125,14 +126,14 @@ impl DedicatedKafka {
     pub fn stop(&self, kill: bool) {
         assert!(self.reuse == Reuse::Never, "other tests need this broker");
         let stop = ["stop", self.dir.to_str().unwrap(), "kill"];
-        run_dev_script("kafka", &stop[..2 + usize::from(kill)]);
+        run_dev_script("servers/kafka", &stop[..2 + usize::from(kill)]);
     }
 
     /// Restarts a stopped broker with the same data and port. Returns the port.
     pub fn restart(&self) -> u16 {
         let start = ["start", self.dir.to_str().unwrap()];
         let arguments: Vec<&str> = self.arguments.iter().map(String::as_str).collect();
-        let port = run_dev_script("kafka", &[&start, arguments.as_slice()].concat());
+        let port = run_dev_script("servers/kafka", &[&start, arguments.as_slice()].concat());
         port.parse().expect("parse the port")
     }
 
@@ -182,7 +183,7 @@ impl DedicatedKafka {
     fn run_tool_unchecked(&self, name: &str, arguments: &[&str]) {
         let address = self.address();
         let prefix = [name, "--bootstrap-server", &address];
-        run_dev_script("kafka-tool", &[&prefix, arguments].concat());
+        run_dev_script("servers/kafka-tool", &[&prefix, arguments].concat());
     }
 
     /// Suspends the broker with SIGSTOP, so connections stay open but get no response. Waits until

@@ -16,7 +16,7 @@ pub(super) fn copy_once(version: &str, dir: &Path) {
 
     let template = shared_dir(&format!("pg-template-{version}"), |template| {
         start_postgres(template, &["--version", version], &[]);
-        run_dev_script("postgres", &["stop", template.to_str().unwrap()]);
+        run_dev_script("servers/postgres", &["stop", template.to_str().unwrap()]);
         for file in ["port", "log"] {
             std::fs::remove_file(template.join(file)).expect(file);
         }

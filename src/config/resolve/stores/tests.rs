@@ -26,9 +26,9 @@ fn format_is_detected_from_contents() {
     assert!(read(&dir.path().join("none"), "", StorePurpose::Trust).is_err());
 }
 
-/// `tests/config/stores/README.md` has the commands that created the stores.
+/// `tests/data/config/stores/README.md` has the commands that created the stores.
 fn read_example(name: &str, password: &str) -> Result<PemStore, StoreError> {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/config/stores");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/config/stores");
     read(&dir.join(name), password, StorePurpose::Trust)
 }
 
@@ -89,7 +89,8 @@ fn pem_is_read_with_any_line_breaks() {
 
 #[test]
 fn damaged_jks_file_is_refused() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/config/stores/authorities.jks");
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/config/stores/authorities.jks");
     let file = std::fs::read(path).unwrap();
     let error = |file: &[u8], password: &str| jks::parse(file, password, StorePurpose::Trust).err();
     assert_eq!(error(&file, "changeit"), None);

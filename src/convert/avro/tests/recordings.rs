@@ -11,7 +11,7 @@ use crate::convert::{BinaryMode, FieldNames, Modes, NullMembers};
 use crate::model::{ColumnType, TypeOid};
 
 fn recordings() -> Vec<Json> {
-    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/avro");
+    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/golden/avro");
     let files = std::fs::read_dir(dir).unwrap();
     let texts = files.map(|file| std::fs::read(file.unwrap().path()).unwrap());
     texts
@@ -93,7 +93,7 @@ fn payloads_have_the_recorded_schemas_and_bytes() {
     // `relay/wal/peek/tests/avro.rs` compares the cases in which outboxd differs.
     let differences = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/tests/golden/avro-differences.json"
+        "/tests/data/golden/avro-differences.json"
     );
     let differences: Json = serde_json::from_slice(&std::fs::read(differences).unwrap()).unwrap();
     recordings.retain(|recording| differences[recording["name"].as_str().unwrap()].is_null());

@@ -1,8 +1,8 @@
-//! Compares the records for stored pgoutput with Debezium's; see `tests/golden/README.md`.
+//! Compares the records for stored pgoutput with Debezium's; see `tests/data/golden/README.md`.
 
 mod avro;
 mod chain;
-#[path = "../../../../tests/golden/compare.rs"]
+#[path = "../../../../tests/data/golden/compare.rs"]
 #[allow(dead_code, reason = "shared with the integration tests")]
 mod compare;
 mod own_mapping;
@@ -240,7 +240,7 @@ fn wrong_reason(case: &StoredCase, actual: &Actual) -> Option<String> {
     (!has_reason).then(|| format!("- reason {reason}\n+ reason {}", actual.log))
 }
 
-/// Returns the cases in a file of `tests/golden`, each with its recording from `dir`.
+/// Returns the cases in a file of `tests/data/golden`, each with its recording from `dir`.
 fn read_stored_cases(file: &str, dir: &str) -> Vec<(StoredCase, Value)> {
     let read = |file: &str| std::fs::read_to_string(golden_dir().join(file)).expect(file);
     let load = |line: &str| {

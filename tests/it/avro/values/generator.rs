@@ -1,4 +1,5 @@
-//! Generates random Avro types, and JSON values with what `tests/avro/read.py` must print for them.
+//! Generates random Avro types, and JSON values with what `tests/support/registry/read.py` must
+//! print for them.
 
 use fastrand::Rng;
 use serde_json::{Map, Value, json};

@@ -1,4 +1,4 @@
-//! SQL Server's change tables, on the mock in `tests/sqlserver`.
+//! SQL Server's change tables, on the mock in `tests/mocks/sqlserver`.
 
 use std::any::Any;
 

@@ -20,7 +20,7 @@ struct Server(Child);
 
 impl Server {
     fn start(file: &Path) -> Self {
-        let mut command = Command::new(dev_script_path("debezium-server"));
+        let mut command = Command::new(dev_script_path("servers/debezium-server"));
         command.arg(file).stdin(Stdio::null());
         command.args(["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
         command.stdout(File::create(file.with_file_name("log")).expect("create the log"));

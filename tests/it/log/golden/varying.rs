@@ -1,4 +1,5 @@
-//! Masks the parts of a change's record that differ in every run; see `tests/golden/README.md`.
+//! Masks the parts of a change's record that differ in every run; see
+//! `tests/data/golden/README.md`.
 
 mod avro;
 

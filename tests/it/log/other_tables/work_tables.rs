@@ -36,7 +36,7 @@ async fn repack(postgres: &DedicatedPostgres, database: &TestDatabase) {
     const FILE: &str = "SELECT pg_relation_filenode('outbox')::text";
     let original_file = database.query_text(FILE).await;
     eventually("pg_repack rewrites the table", async || {
-        let mut command = Command::new(dev_script_path("repack"));
+        let mut command = Command::new(dev_script_path("servers/repack"));
         command.args(["--host=localhost", "--username=postgres", "--table=outbox"]);
         command.args(["--no-kill-backend", "--port", &postgres.port().to_string()]);
         command.arg(&database.name).env("PGPASSWORD", "postgres");
@@ -48,7 +48,9 @@ async fn repack(postgres: &DedicatedPostgres, database: &TestDatabase) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pg_repack_causes_no_duplicates() {
-    let version = run_dev_script("repack", &["major"]).parse().unwrap();
+    let version = run_dev_script("servers/repack", &["major"])
+        .parse()
+        .unwrap();
     let postgres = DedicatedPostgres::start_version(version, &[]);
     for include_list in [None, Some("public.outbox")] {
         let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;

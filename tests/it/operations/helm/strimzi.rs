@@ -42,7 +42,7 @@ fn database_secret() -> Value {
 
 /// Renders the resource that has every kind of volume, with further values.
 fn render_volumes(mut values: Value) -> Release {
-    let file = parse_yaml(&read_project_file("tests/helm/strimzi-volumes.yaml"));
+    let file = parse_yaml(&read_project_file("tests/data/helm/strimzi-volumes.yaml"));
     values["worker"] = file[0]["worker"].clone();
     Release::render(&["strimzi"], &values)
 }

@@ -1,4 +1,4 @@
-//! Tests of the records that the configuration files in `tests/config/forms` give.
+//! Tests of the records that the configuration files in `tests/data/config/forms` give.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use super::*;
 use crate::model::TableName;
 
 fn sample_path(file: &str) -> PathBuf {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/config/forms");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/config/forms");
     dir.join(file)
 }
 

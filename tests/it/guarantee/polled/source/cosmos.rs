@@ -1,4 +1,5 @@
-//! A container on the Cosmos DB mock in `tests/cosmos`. It has no SQL, so some scenarios cannot use it.
+//! A container on the Cosmos DB mock in `tests/mocks/cosmos`. It has no SQL, so some scenarios
+//! cannot use it.
 
 use std::any::Any;
 

@@ -1,4 +1,4 @@
-//! Polled tables on the SQL Server mock in `tests/sqlserver`.
+//! Polled tables on the SQL Server mock in `tests/mocks/sqlserver`.
 
 use std::any::Any;
 
