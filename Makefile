@@ -140,7 +140,7 @@ golden:
 	OUTBOXD_GOLDEN_CASE="$(CASE)" dev/with-services cargo test --features failpoints --test it -- log::golden:: mysql::golden:: --nocapture
 
 ## compares with Java's regex and Kafka client on random
-## inputs; needs a JDK; SEED=n repeats a run
+## inputs; SEED=n repeats a run
 vectors:
 	dev/install
 	dev/checks/vectors $(SEED)

@@ -4,9 +4,6 @@
 # unpacked into the cache, which needs no privileges.
 # shellcheck shell=bash
 
-# has_java: whether Kafka can run.
-has_java() { [[ "$(java -version 2>&1 | sed -n 's/.* version "\([0-9]*\).*/\1/p')" -ge 17 ]]; }
-
 # need COMMAND [PACKAGE]: prints the package if the command is missing.
 need() { command -v "$1" >/dev/null || echo "${2:-$1}"; }
 
@@ -31,12 +28,9 @@ need_download() {
 
 need_conda() { need_download && need zstd; }
 
-need_maven() {
-  need mvn maven
-  has_java || echo default-jre-headless
-}
+need_java() { need_conda && { has_runtime java || need trust p11-kit; }; }
 
-need_pip() { python3 -c 'import ensurepip, venv' 2>/dev/null || echo python3-venv; }
+need_python() { need_conda && { ! has_runtime python || python3 -c 'import ensurepip' 2>/dev/null || echo python3-venv; }; }
 
 # The demos and tests query the mocks and the registry with these.
 need_http_client() { need curl && need jq; }
@@ -56,15 +50,14 @@ list_missing_packages() {
       need psql postgresql-client
       need pg_recvlogical postgresql-client
       ;;
-    kafka | kafka-[0-9]* | connect | converter | sqlserver | debezium-server) need_maven ;;
-    artemis) need_maven && need unzip ;;
-    registry) need_maven && need_pip && need_http_client ;;
+    kafka | kafka-[0-9]* | connect | converter | sqlserver | debezium-server | artemis) need_java ;;
+    registry) need_java && need_python && need_http_client ;;
     mysql-*) need_conda && need openssl ;;
     pg-upgrade) need_conda ;;
     patroni) need_conda && need ps procps && need_module 'ensurepip, venv' python3-venv ;;
     mariadb) need openssl ;;
-    rabbitmq) need_conda && need_pip && need_http_client && need openssl ;;
-    cosmos) need_pip && need_http_client ;;
+    rabbitmq) need_python && need_http_client && need openssl ;;
+    cosmos) need_python && need_http_client ;;
     servicebus)
       need_http_client
       need_module 'ensurepip, venv' python3-venv
@@ -76,15 +69,13 @@ list_missing_packages() {
     nextest) need_conda && need_http_client && need kcat && need ps procps ;;
     # The tests read Helm's output with PyYAML.
     helm) need_conda && need_module yaml python3-yaml ;;
-    kustomize | actionlint) need_conda ;;
+    kustomize | actionlint | page) need_conda ;;
     deny) need_conda && need git ;;
-    python | connect-client | tsql) need_pip ;;
-    schemas) need_pip && need go golang-go ;;
+    python | connect-client | kafka-client | tsql) need_python ;;
+    schemas) need_python && need go golang-go ;;
     go) need go golang-go ;;
-    snippets) need_maven && need javac default-jdk-headless && need node nodejs && need npm && need_pip ;;
-    libraries) need_maven && need javac default-jdk-headless && need_pip ;;
+    snippets | libraries) need_java && need_python ;;
     man) need groff groff-base && need col bsdextrautils ;;
-    page) need tsc node-typescript && need node nodejs ;;
     shell) need shellcheck ;;
     kcat) need kcat ;;
     llvm) need jq && { llvm_tool llvm-cov >/dev/null || echo "llvm-$(llvm_version)"; } ;;
@@ -119,9 +110,6 @@ install_packages() {
       "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive \
         apt-get -o DPkg::Lock::Timeout=300 -qq install -y --no-install-recommends "${packages[@]}" >/dev/null
   } || die "could not install the packages; as root, run: $command"
-  if [[ " ${packages[*]} " = *' default-jre-headless '* ]] && ! has_java; then
-    die "Kafka needs Java 17 or later, but $(command -v java) is older; put a newer one first in your PATH"
-  fi
 }
 
 # The package lists are private, so that any user can update them.

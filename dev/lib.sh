@@ -1,12 +1,15 @@
 # Sourced by the scripts in and below this folder: versions, folders and the few functions they share.
 # shellcheck shell=bash disable=SC2034 # what is set here is used elsewhere
 
+# The oldest versions that the scripts accept. If the PATH has no such version, dev/install fetches the one in
+# dev/runtime-packages.
+declare -A RUNTIMES=([java]=25 [maven]=3.10 [node]=26 [python]=3.15)
 KAFKA_VERSION=4.4.0
 DEBEZIUM_VERSION=3.8.0.Final
 # Debezium Server and the connector for SQL Server have not been compared in a later release.
 DEBEZIUM_SERVER_VERSION=3.6.1.Final
 DEBEZIUM_SQLSERVER_VERSION=3.6.1.Final
-LOG4J_VERSION=2.25.1
+LOG4J_VERSION=2.26.1
 CYCLONEDX_VERSION=0.5.10
 PROMETHEUS_OPERATOR_VERSION=0.85.0
 # Python packages that have the schemas of Kubernetes and of Azure.
@@ -15,6 +18,8 @@ AZURE_APPCONTAINERS_VERSION=5.1.0
 # What checks the Python of dev/ and tests/.
 RUFF_VERSION=0.17.9
 MYPY_VERSION=2.5.0
+# What checks the scripts of the status page.
+TYPESCRIPT_VERSION=7.1.2
 # Microsoft's client for Service Bus in Python.
 AZURE_SERVICEBUS_VERSION=7.15.0
 # Microsoft's client for Cosmos DB in Python, and the server of its imitation.
@@ -22,7 +27,8 @@ AZURE_COSMOS_VERSION=4.17.2
 AIOHTTP_VERSION=3.14.5
 # Microsoft's T-SQL parsers are part of mssql-cli. The other packages run .NET code from Python.
 TSQL_PACKAGES=(mssql-cli==1.0.0 dotnetcore2==3.1.23 pythonnet==3.2.1 clr-loader==0.3.1 cffi==2.1.1 pycparser==3.13)
-ARTEMIS_VERSION=2.40.0
+# Later releases have moved to the group org.apache.artemis, where dev/install finds no binary archive.
+ARTEMIS_VERSION=2.44.0
 # Apicurio Registry and its Avro converter. Maven Central has no executable build of version 3.
 APICURIO_VERSION=2.6.13.Final
 # Confluent's Python client, whose deserializer reads outboxd's Avro records.
@@ -35,11 +41,12 @@ PIKA_VERSION=1.5.2
 PATRONI_VERSION=4.1.6
 PSYCOPG_VERSION=2.9.13
 # The libraries that the code in docs/develop uses. Those of Go and .NET are listed in tests/checks/snippets.
-SPRING_PACKAGES=(org.springframework.boot:spring-boot-starter-{jdbc,jackson}:4.2.0 org.postgresql:postgresql:42.7.15)
+SPRING_PACKAGES=(org.springframework.boot:spring-boot-starter-{jdbc,jackson}:4.2.1 org.postgresql:postgresql:42.7.15)
 NODE_PG_VERSION=8.23.1
-DJANGO_PACKAGES=(django==6.1.4 'psycopg[binary]==3.3.11' pytest==9.2.0 pytest-django==4.14.0 "confluent-kafka==$CONFLUENT_KAFKA_VERSION")
+# A Python that dev/install has fetched needs tzdata.
+DJANGO_PACKAGES=(django==6.1.4 tzdata==2026.6 'psycopg[binary]==3.3.11' pytest==9.2.0 pytest-django==4.14.0 "confluent-kafka==$CONFLUENT_KAFKA_VERSION")
 # The outbox libraries of dev/check-libraries. Watermill's modules are listed in tests/checks/libraries.
-EVENTUATE_PACKAGES=(org.springframework.boot:spring-boot-starter-jdbc:3.4.5 org.slf4j:slf4j-api:2.0.17 org.postgresql:postgresql:42.7.15
+EVENTUATE_PACKAGES=(org.springframework.boot:spring-boot-starter-jdbc:4.2.1 org.slf4j:slf4j-api:2.0.20 org.postgresql:postgresql:42.7.15
   io.eventuate.tram.core:eventuate-tram-spring-{jdbc-kafka,flyway}:0.36.0.RELEASE)
 DJANGO_OUTBOX_PACKAGES=("${DJANGO_PACKAGES[@]}" django-outbox-pattern==3.2.1 stomp.py==8.2.0)
 # dev/install has the checksums of these six.
@@ -70,8 +77,9 @@ DEBEZIUM_SERVER="$CACHE/debezium-server-$DEBEZIUM_SERVER_VERSION"
 CYCLONEDX="$CACHE/cyclonedx-$CYCLONEDX_VERSION"
 SCHEMAS="$CACHE/schemas-$PROMETHEUS_OPERATOR_VERSION-$KUBERNETES_VALIDATE_VERSION-$AZURE_APPCONTAINERS_VERSION"
 PYTHON_LINT="$CACHE/python-lint-$RUFF_VERSION-$MYPY_VERSION"
+TYPESCRIPT="$CACHE/typescript-$TYPESCRIPT_VERSION"
 SERVICE_BUS="$CACHE/servicebus-$AZURE_SERVICEBUS_VERSION"
-COSMOS="$CACHE/cosmos-$AZURE_COSMOS_VERSION"
+COSMOS="$CACHE/cosmos-$AZURE_COSMOS_VERSION-python-${RUNTIMES[python]}"
 TSQL_PARSERS="$CACHE/tsql-parsers-$(cksum <<<"${TSQL_PACKAGES[*]}" | cut -d ' ' -f 1)"
 ARTEMIS_JARS="$CACHE/artemis-$ARTEMIS_VERSION"
 RABBITMQ="$CACHE/rabbitmq-$RABBITMQ_VERSION"
@@ -102,6 +110,13 @@ fi
 REPACK="$POSTGRES_HOME/repack"
 DECODERBUFS="$POSTGRES_HOME/decoderbufs"
 PATRONI="$POSTGRES_HOME/patroni-$PATRONI_VERSION"
+
+# These folders exist only if dev/install has fetched the runtime, which it may do after this.
+for runtime in "${!RUNTIMES[@]}"; do
+  runtime="$CACHE/$runtime-${RUNTIMES[$runtime]}/bin"
+  [[ ":$PATH:" = *":$runtime:"* ]] || PATH="$runtime:$PATH"
+done
+unset runtime
 
 # is_lean: whether to tune the servers for many short tests, as dev/it does. Benchmarks and demos do not.
 is_lean() { [[ -n "${OUTBOXD_TEST_LEAN_SERVERS:-}" ]]; }

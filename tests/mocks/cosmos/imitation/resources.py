@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 Response = tuple[int, Any, dict[str, str]]
 
 
-def query_offers(server: "Server", query: dict[str, Any]) -> Response:
+def query_offers(server: Server, query: dict[str, Any]) -> Response:
     """Supports only the query for the offer of one resource."""
     link = query["parameters"][0]["value"]
     throughput = server.throughputs.get(link.strip("/"))
@@ -17,7 +17,7 @@ def query_offers(server: "Server", query: dict[str, Any]) -> Response:
     return 200, {"_rid": "", "Offers": offers, "_count": len(offers)}, {}
 
 
-def create(server: "Server", parts: list[str], body: dict[str, Any], throughput: str | None) -> Response:
+def create(server: Server, parts: list[str], body: dict[str, Any], throughput: str | None) -> Response:
     link = "/".join([*parts, body["id"]])
     if link in server.containers or len(parts) == 1 and body["id"] in server.databases:
         raise Refused(409, "Conflict", "Resource with specified id or name already exists.")
@@ -31,7 +31,7 @@ def create(server: "Server", parts: list[str], body: dict[str, Any], throughput:
     return 201, server.containers[link].settings(), {}
 
 
-def delete(server: "Server", parts: list[str]) -> Response:
+def delete(server: Server, parts: list[str]) -> Response:
     link = "/".join(parts)
     if link not in server.containers and (len(parts) > 2 or parts[1] not in server.databases):
         raise Refused(404, "NotFound", f"Resource Not Found: {link}")
