@@ -5,7 +5,7 @@
 # outboxd writes only to standard output and standard error, so it can run with a read-only root
 # filesystem and no volume. All state is stored in the source database and in Kafka.
 
-FROM rust:1.100-bookworm AS build
+FROM rust:1.100-trixie AS build
 WORKDIR /src
 COPY Cargo.toml Cargo.lock build.rs ./
 COPY .cargo .cargo
@@ -32,7 +32,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/cache \
     OUTBOXD_CACHE=/cache dev/release/sbom /outboxd.cdx.json
 
-FROM debian:bookworm-slim
+FROM debian:trixie-slim
 # Health checks and registration scripts that were written for Kafka Connect's images use curl.
 RUN apt-get update -qq && apt-get install -qq --no-install-recommends curl && \
     apt-get clean && rm -rf /var/lib/apt/lists/* /var/cache/debconf/*-old /var/lib/dpkg/*-old

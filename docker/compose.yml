@@ -34,7 +34,7 @@ services:
       retries: 30
 
   kafka:
-    image: apache/kafka:4.1.1
+    image: apache/kafka:4.4.0
     environment:
       KAFKA_PROCESS_ROLES: broker,controller
       KAFKA_NODE_ID: 1
@@ -82,14 +82,14 @@ services:
     restart: unless-stopped
 
   prometheus:
-    image: prom/prometheus:v3.5.0
+    image: prom/prometheus:v3.16.0
     volumes:
       - ./prometheus:/etc/prometheus:ro
     ports:
       - 127.0.0.1:9090:9090
 
   grafana:
-    image: grafana/grafana:12.1.0
+    image: grafana/grafana:13.3.1
     environment:
       # Allow anonymous read-only access.
       GF_AUTH_ANONYMOUS_ENABLED: "true"

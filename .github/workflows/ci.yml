@@ -35,7 +35,7 @@ jobs:
     timeout-minutes: 90
     # Ubuntu has no package for Chromium, so the status page's tests could be skipped there.
     container:
-      image: rust:1.100-bookworm
+      image: rust:1.100-trixie
       # The tests kill servers, which an init process must then reap. PostgreSQL needs shared memory.
       options: --init --shm-size=2g
     steps:
@@ -56,5 +56,5 @@ jobs:
           path: |
             ~/.cache/outboxd
             /var/cache/outboxd
-          key: servers-${{ matrix.name }}-${{ hashFiles('dev/install*', 'dev/lib.sh', 'dev/servers/*-packages') }}
+          key: servers-${{ matrix.name }}-${{ hashFiles('dev/install*', 'dev/lib.sh', 'dev/**/*-packages') }}
       - run: ${{ matrix.command }}

@@ -18,10 +18,9 @@ jobs:
         part: [versions, mysql, kafka, seeds, on-request, roles, stalls, upgrade, demos, snippets, libraries, lint, deny]
     runs-on: ubuntu-24.04
     timeout-minutes: 300
-    # The environment of ci.yml, which gives the reasons. Debian 12's Python is too old for Django, and its Go
-    # cannot download a newer toolchain.
+    # The environment of ci.yml, which gives the reasons.
     container:
-      image: rust:1.100-${{ (matrix.part == 'snippets' || matrix.part == 'libraries') && 'trixie' || 'bookworm' }}
+      image: rust:1.100-trixie
       options: --init --shm-size=2g
     steps:
       - uses: actions/checkout@v6
