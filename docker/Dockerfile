@@ -1,11 +1,11 @@
-# The outboxd container image. Build it from the repository root with dev/image, or with:
+# The outboxd container image. Build it from the repository root with dev/release/image, or with:
 #
 #   docker build -f docker/Dockerfile -t outboxd .
 #
 # outboxd writes only to standard output and standard error, so it can run with a read-only root
 # filesystem and no volume. All state is stored in the source database and in Kafka.
 
-FROM rust:1.100-bookworm AS build
+FROM rust:1.100-trixie AS build
 WORKDIR /src
 COPY Cargo.toml Cargo.lock build.rs ./
 COPY .cargo .cargo
@@ -15,7 +15,7 @@ COPY benches benches
 COPY sql sql
 COPY docs/runbooks docs/runbooks
 COPY docs/start/from-debezium.md docs/start/
-# The commit reported by --version. Set by dev/image.
+# The commit reported by --version. Set by dev/release/image.
 ARG OUTBOXD_COMMIT
 # zlib and OpenSSL (feature vendored) are linked statically, so the binary needs only libc.
 ENV LIBZ_SYS_STATIC=1
@@ -26,12 +26,13 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     touch src/lib.rs src/main.rs && \
     cargo build --locked --profile dist --features vendored && \
     cp target/dist/outboxd /outboxd
-COPY dev/lib.sh dev/sbom dev/
+COPY dev/lib.sh dev/
+COPY dev/release/sbom dev/release/
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/cache \
-    OUTBOXD_CACHE=/cache dev/sbom /outboxd.cdx.json
+    OUTBOXD_CACHE=/cache dev/release/sbom /outboxd.cdx.json
 
-FROM debian:bookworm-slim
+FROM debian:trixie-slim
 # Health checks and registration scripts that were written for Kafka Connect's images use curl.
 RUN apt-get update -qq && apt-get install -qq --no-install-recommends curl && \
     apt-get clean && rm -rf /var/lib/apt/lists/* /var/cache/debconf/*-old /var/lib/dpkg/*-old
