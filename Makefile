@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all stress drill sim unit it test-collector golden vectors chaos exactly-once-large rabbitmq-kills fuzz coverage docs lint deny bench bench-age micro image image-test install-test release
+.PHONY: help build demo test test-all stress drill sim unit it test-collector test-eventhubs golden vectors chaos exactly-once-large rabbitmq-kills fuzz coverage docs lint deny bench bench-age micro image image-test install-test release
 
 # `make help` prints the groups (##@), and the ## lines above each target. Keep those within 57 columns.
 
@@ -82,6 +82,12 @@ test-collector:
 	dev/install
 	@collector="$$(dev/servers/collector)" && OUTBOXD_TEST_COLLECTOR="$$collector" \
 	  dev/with-services cargo test --features failpoints --test it -- --nocapture --test-threads 1 traces::export::
+
+## tests your Event Hubs namespace, URL='Endpoint=sb://...'
+# As it is written: a key can have a $.
+test-eventhubs: override export URL := $(value URL)
+test-eventhubs:
+	@dev/checks/test-eventhubs
 
 ## fuzzes each parser for MINUTES=10, or only TARGET=name
 fuzz:

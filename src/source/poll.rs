@@ -66,7 +66,7 @@ pub(crate) use mapping::{
 };
 pub use mapping::{EventColumns, TableMapping};
 #[cfg(test)]
-pub(in crate::source) use mapping::{ProcessedKind, tests};
+pub(in crate::source) use mapping::tests;
 pub(crate) use narrowing::Narrowing;
 pub use options::{Instances, Keep, OnRefusal, Polling, QueueColumns, QueueOptions};
 pub(crate) use peer::Peer;

@@ -4,7 +4,7 @@ use crate::model::{Assignment, Computation, DocumentOptions, Predicate, TableNam
 
 /// The options that describe a table's rows. What is not set is detected.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct MappingOptions {
+pub struct MappingOptions {
     /// The columns that identify a row (`outboxd.poll.identity`).
     pub(crate) identity: Vec<String>,
     /// The columns that define the delivery order (`outboxd.poll.order.by`).

@@ -29,7 +29,7 @@ pub enum QueueProblem {
 
 /// The reason a table has no mapping.
 #[derive(Debug, Clone)]
-pub(crate) enum MappingProblem {
+pub enum MappingProblem {
     /// A column or an index is missing.
     Columns(QueueProblem),
     /// A setting does not fit the table.
