@@ -16,7 +16,7 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
 pub(crate) use client::{ClientTlsOptions, Handshake, Pem};
 pub(crate) use files::http_config_from_files;
 pub(crate) use pinned::{PinnedCertificate, is_untrusted, is_verification_failure};
-pub(crate) use proxy::{proxy_for, proxy_for_agent};
+pub(crate) use proxy::{create_proxy, proxy_for, proxy_for_agent};
 pub(crate) use request::{TlsMode, TlsRequest, TlsSign, UnsupportedTls};
 pub(crate) use roots::{describe_missing_roots, has_root};
 

@@ -35,7 +35,7 @@ jobs:
     timeout-minutes: 90
     # Ubuntu has no package for Chromium, so the status page's tests could be skipped there.
     container:
-      image: rust:1.100-trixie
+      image: rust:1.100-bookworm
       # The tests kill servers, which an init process must then reap. PostgreSQL needs shared memory.
       options: --init --shm-size=2g
     steps:

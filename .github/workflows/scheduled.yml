@@ -18,7 +18,7 @@ jobs:
         part: [versions, mysql, kafka, seeds, on-request, roles, stalls, upgrade, demos, snippets, libraries, lint, deny]
     runs-on: ubuntu-24.04
     timeout-minutes: 300
-    # The environment of ci.yml, which gives the reasons.
+    # The environment of ci.yml, which gives the reasons, but on Debian 13.
     container:
       image: rust:1.100-trixie
       options: --init --shm-size=2g

@@ -1,4 +1,5 @@
-//! Recognises a time in the forms in which applications write one.
+//! Recognises a time in the forms in which applications write one. The calendar parses the
+//! dates, so jiff would replace no code here.
 
 use std::ops::Range;
 

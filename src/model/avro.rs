@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
@@ -114,10 +113,6 @@ pub(crate) struct RegistryOptions {
     /// Reloads the headers and certificates from their files.
     pub(crate) renewal: Option<Renewal<RegistryOptions>>,
 }
-
-// Released types that contain a converter have these traits. A reload changes no state.
-impl UnwindSafe for RegistryOptions {}
-impl RefUnwindSafe for RegistryOptions {}
 
 impl fmt::Display for RegistryOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use secrecy::ExposeSecret;
 use serde_json::Value;
+use ureq::Agent;
 use ureq::tls::{
     Certificate, ClientCert, PemItem, PrivateKey, RootCerts, TlsConfig, TlsProvider, parse_pem,
 };
-use ureq::{Agent, Proxy};
 
 use super::RequestFailure;
 use crate::model::RegistryOptions;
@@ -35,7 +35,7 @@ impl HttpClient {
         let tls_config = tls_config(&options);
         let agent = |url: &String| {
             let proxy = match &options.proxy {
-                Some(proxy) => Proxy::new(proxy).ok(),
+                Some(proxy) => tls::create_proxy(proxy, ""),
                 None => tls::proxy_for(url),
             };
             let config = Agent::config_builder()

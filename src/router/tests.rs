@@ -50,7 +50,7 @@ const ROW: [Value<'static>; 5] = [
 ];
 
 fn resolve_plan(options: &RouterSettings, relation: &Relation) -> Result<Plan, PlanError> {
-    Plan::resolve(&options.clone(), relation, &Default::default())
+    Plan::resolve(options, relation, &Default::default())
 }
 
 /// Returns `ROW` with a different route value.

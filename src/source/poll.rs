@@ -56,6 +56,8 @@ pub use held::HeldRows;
 pub use interface::RequestCharge;
 pub(in crate::source) use listing::Listing;
 pub(crate) use mapped::Mapped;
+#[cfg(test)]
+pub(in crate::source) use mapping::tests;
 pub(in crate::source) use mapping::{
     AssignedValue, ColumnProperties, ColumnZone, SqlCondition, TimeColumn, Transition, ZoneBasis,
     fit_reason, state_columns,
@@ -65,8 +67,6 @@ pub(crate) use mapping::{
     TimeTest, is_claimed_status,
 };
 pub use mapping::{EventColumns, TableMapping};
-#[cfg(test)]
-pub(in crate::source) use mapping::tests;
 pub(crate) use narrowing::Narrowing;
 pub use options::{Instances, Keep, OnRefusal, Polling, QueueColumns, QueueOptions};
 pub(crate) use peer::Peer;

@@ -30,8 +30,13 @@ fn select_by_scheme(uri: &Uri, variable: impl Fn(&str) -> Option<String>) -> Opt
         let names = [name.to_uppercase(), name];
         (names.iter()).find_map(|name| variable(name).filter(|it| !it.trim().is_empty()))
     };
-    let proxy = get(uri.scheme_str()?).or_else(|| get("all"))?;
-    let proxy = Proxy::new(proxy.trim()).ok()?;
+    let url = get(uri.scheme_str()?).or_else(|| get("all"))?;
+    create_proxy(&url, &get("no").unwrap_or_default())
+}
+
+/// Returns the proxy at this URL. `exceptions` has the format of `NO_PROXY`.
+pub(crate) fn create_proxy(url: &str, exceptions: &str) -> Option<Proxy> {
+    let proxy = Proxy::new(url.trim()).ok()?;
     // SOCKS is not compiled in, and ureq panics if it is asked for.
     if !matches!(proxy.protocol(), ProxyProtocol::Http | ProxyProtocol::Https) {
         return None;
@@ -49,7 +54,7 @@ fn select_by_scheme(uri: &Uri, variable: impl Fn(&str) -> Option<String>) -> Opt
     if let Some(password) = proxy.password() {
         builder = builder.password(password);
     }
-    for host in get("no").unwrap_or_default().split(',').map(str::trim) {
+    for host in exceptions.split(',').map(str::trim) {
         if !host.is_empty() {
             builder = builder.no_proxy(host).no_proxy(&format!(".{host}"));
         }
@@ -104,6 +109,7 @@ mod tests {
             (proxy.username(), proxy.password()),
             (Some("user"), Some("p@ss"))
         );
+        assert!(proxy.force_tunnel());
         assert!(proxy.is_no_proxy(&account));
         assert!(!proxy.is_no_proxy(&region));
     }

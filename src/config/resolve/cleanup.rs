@@ -82,11 +82,13 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, &'static str> {
     let span = (span.filter(|_| is_plain)).ok_or("expected a whole number and a unit")?;
     let duration = span.to_duration(SpanRelativeTo::days_are_24_hours());
     let duration = duration.map_err(|_| "months and years have no fixed length")?;
-    match u64::try_from(duration.as_secs()) {
-        Ok(0) | Err(_) => Err("the duration is out of range"),
-        // Cap at 1,000 years.
-        Ok(seconds) => Ok(Duration::from_secs(seconds.min(31_556_952_000))),
+    if !duration.is_positive() || duration.subsec_nanos() != 0 {
+        return Err("the duration must be a positive number of whole seconds");
     }
+    // Cap at 1,000 years.
+    Ok(duration
+        .unsigned_abs()
+        .min(Duration::from_secs(31_556_952_000)))
 }
 
 #[cfg(test)]
@@ -112,6 +114,7 @@ mod tests {
             "-1 days",
             "1 fortnight",
             "1 month",
+            "1500ms",
             "1,000 s",
             "05:06:07",
         ] {

@@ -12,7 +12,6 @@ debezium.source.database.user=relay
 ";
 const TOPIC: &str = "transforms.outbox.route.topic.replacement";
 
-/// Returns the minimal settings, one per line.
 fn strimzi_resource() -> String {
     let header = "apiVersion: kafka.strimzi.io/v1\nkind: KafkaConnector\nspec:\n config:\n";
     header.to_owned() + &lines(|key, value| format!("  {key}: {value}"))

@@ -3,14 +3,12 @@
 //! Nearly every session and its futures contain a pattern, through their settings. For each
 //! `#[async_trait]` method, the compiler would walk the engine's hundreds of types again.
 
-use std::panic::{RefUnwindSafe, UnwindSafe};
-
 use fancy_regex::Regex;
 
-/// A [`Regex`] behind a trait object, which has the same auto traits.
+/// A [`Regex`] behind a trait object.
 pub(super) struct OpaqueRegex(Box<dyn AsRegex>);
 
-trait AsRegex: Send + Sync + UnwindSafe + RefUnwindSafe {
+trait AsRegex: Send + Sync {
     fn as_regex(&self) -> &Regex;
 }
 

@@ -4,8 +4,7 @@ use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{TableName, advice, list_names};
 use crate::source::postgres::{OrderFacts, SlotReader, SourceError};
-use crate::source::table::OutboxFacts;
-use crate::source::table::{RowSelection, Table};
+use crate::source::table::{OutboxFacts, RowSelection, Table};
 
 /// The order of one table's rows.
 #[derive(Debug, PartialEq, Eq)]

@@ -20,8 +20,7 @@ use crate::relay::error::Failure;
 use crate::relay::event::scan::{RowScan, ScanActivity, SnapshotSender};
 use crate::source::advisory::Advisory;
 use crate::source::postgres::{SlotReader, SourceError};
-use crate::source::table::OutboxFacts;
-use crate::source::table::{RowSelection, Table};
+use crate::source::table::{OutboxFacts, RowSelection, Table};
 
 /// The rows to send from one outbox.
 pub(super) struct OutboxRows<'o> {

@@ -28,7 +28,7 @@ use crate::source::poll::{
     OpenTransaction, Peer, Polling, Purge, PurgedPage, ReadRequest, Rehearsal, Rejection,
     RowHandle, RowId, Share, Sharing, StrandedPage, StrandedRows, TableMapping,
 };
-use crate::source::sql::backlog::count_rejected;
+use crate::source::sql::backlog::{self, count_rejected};
 use crate::source::sql::{PollSettings, dead_rows, inspect, newest_rows, rehearse};
 use crate::source::table::{RowCondition, RowSecurity, TableReader};
 use crate::source::{DatabaseError, HeartbeatTarget, SourceOrigin};
@@ -273,7 +273,7 @@ impl PollSession for Session {
     }
 
     async fn dead_keys(&self, table: &TableMapping, limit: usize) -> Result<Vec<String>> {
-        Ok(table.dead_keys(&self.database, limit).await?)
+        Ok(backlog::dead_keys(&self.database, table, limit).await?)
     }
 
     fn evaluator(&self) -> Option<&dyn Evaluator> {
@@ -366,7 +366,7 @@ impl PollSession for Session {
 
     async fn backlog(&self, table: &TableMapping) -> Result<Backlog> {
         self.keep_alive().await?;
-        Ok(table.backlog(&self.database).await?)
+        Ok(backlog::count(&self.database, table).await?)
     }
 
     async fn rejected_rows(&self, table: &TableMapping) -> Result<u64> {
@@ -413,15 +413,11 @@ impl PollSession for Session {
         selection: &DeadSelection,
         limit: usize,
     ) -> Result<Vec<DeadRow>> {
-        Ok(table
-            .dead_rows(&self.database, &table.events.id, selection, limit)
-            .await?)
+        Ok(dead_rows::list(&self.database, table, &table.events.id, selection, limit).await?)
     }
 
     async fn retry(&self, table: &TableMapping, selection: &DeadSelection) -> Result<Vec<DeadRow>> {
-        Ok(table
-            .retry(&self.database, &table.events.id, selection)
-            .await?)
+        Ok(dead_rows::retry(&self.database, table, &table.events.id, selection).await?)
     }
 
     async fn discard(

@@ -36,8 +36,13 @@ impl HttpSend for Client {
         };
         let response = http::read(agent.run(request.map(Vec::from)))
             .map_err(|error| Error::unexpected(format!("{url}: {error}")))?;
-        let builder = Response::builder().status(response.status);
-        Ok(builder.body(response.body.into())?)
+
+        // reqsign quotes the body of an error, which could echo a secret. It redacts only STS's.
+        let http::TokenResponse { status, mut body } = response;
+        if status != 200 && !body.contains("<ErrorResponse") {
+            body = format!("HTTP status {status}");
+        }
+        Ok(Response::builder().status(status).body(body.into())?)
     }
 }
 

@@ -66,7 +66,9 @@ fn parse(text: &str, kind: TemporalKind) -> Option<i128> {
     let (time, offset) = (pieces.time(), pieces.to_numeric_offset());
     let is_of_kind = match kind {
         TemporalKind::Date => time.is_none(),
-        TemporalKind::Time | TemporalKind::LocalTimestamp => time.is_some() && offset.is_none(),
+        TemporalKind::Time | TemporalKind::LocalTimestamp => {
+            time.is_some() && offset.is_none() && pieces.time_zone_annotation().is_none()
+        }
         TemporalKind::Timestamp => offset.is_some(),
     };
     let local = pieces.date().to_datetime(time.unwrap_or_default());

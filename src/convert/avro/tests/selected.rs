@@ -165,6 +165,7 @@ fn dates_and_times_are_converted_without_rounding_or_guessing_a_zone() {
     let local = [
         (r#""1970-01-01T00:00:01""#, Some("1000000000")),
         (r#""1970-01-01T00:00:01Z""#, None),
+        (r#""1970-01-01T00:00:01[Europe/Paris]""#, None),
         (r#""2300-01-01T00:00:00""#, None),
     ];
     assert_values(&logical("long", "local-timestamp-nanos"), &local);

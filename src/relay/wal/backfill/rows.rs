@@ -11,8 +11,7 @@ use crate::relay::recovery_command;
 use crate::relay::wal::first_start::COUNT_LIMIT;
 use crate::relay::wal::stored_rows::{OutboxRows, ReaderWatch, StoredRows};
 use crate::source::postgres::{SlotReader, SnapshotMode, StreamFacts};
-use crate::source::table::Table;
-use crate::source::table::{RowCondition, RowSelection};
+use crate::source::table::{RowCondition, RowSelection, Table};
 
 /// The result of sending a gap's rows.
 pub(super) struct BackfillOutcome {

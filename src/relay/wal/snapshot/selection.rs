@@ -4,8 +4,7 @@ use crate::config::PostgresSettings;
 use crate::model::Xid;
 use crate::relay::wal::stored_rows::OutboxRows;
 use crate::source::postgres::{SlotSession, SourceError, StreamFacts};
-use crate::source::table::OutboxFacts;
-use crate::source::table::{RowCondition, RowSelection, Table};
+use crate::source::table::{OutboxFacts, RowCondition, RowSelection, Table};
 
 /// Puts the outboxes in the order in which they are read. Without the router, that is the order of the
 /// list, which Debezium's markers show.

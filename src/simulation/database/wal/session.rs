@@ -26,8 +26,7 @@ use crate::source::postgres::{
     StateComments, StoredSize, StreamFacts, TableHistories, TupleVersion, VersionVisitor,
     WaitReporter,
 };
-use crate::source::table::{CapturedTable, OutboxFacts};
-use crate::source::table::{RowCondition, Table};
+use crate::source::table::{CapturedTable, OutboxFacts, RowCondition, Table};
 
 /// The interval at which a statement checks whether a lock is free.
 const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(50);

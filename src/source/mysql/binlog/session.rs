@@ -37,8 +37,7 @@ use crate::source::mysql::catalog;
 use crate::source::mysql::connection::Connection;
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::sent_times::read_zones;
-use crate::source::table::FetchSize;
-use crate::source::table::Table;
+use crate::source::table::{FetchSize, Table};
 use reading::Reading;
 
 /// No successor disconnects a suspended watcher, whose full socket can block commits.

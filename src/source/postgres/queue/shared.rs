@@ -3,9 +3,9 @@
 use super::dialect::Postgres;
 use super::row_status::{IS_OWN_VERSION, raise_error, was_raised};
 use crate::model::ErrorClass;
-use crate::source::poll::{Backlog, DeadRow, DeadSelection, RowId, TableMapping};
+use crate::source::poll::{RowId, TableMapping};
 use crate::source::postgres::{Database, SourceError};
-use crate::source::sql::{Dialect, RowChange, SqlDatabase, TextRow, backlog, dead_rows, evaluator};
+use crate::source::sql::{Dialect, RowChange, SqlDatabase, TextRow, evaluator};
 
 impl SqlDatabase for Database {
     type Error = SourceError;
@@ -91,70 +91,5 @@ impl SqlDatabase for Database {
 
     fn unusable(message: String) -> SourceError {
         SourceError::Unusable(message)
-    }
-}
-
-impl TableMapping {
-    /// Returns the pending and dead row counts and the age of the oldest pending row.
-    ///
-    /// # Errors
-    /// Fails if the server reports an error or the connection is lost.
-    pub async fn backlog(&self, database: &Database) -> Result<Backlog, SourceError> {
-        backlog::count(database, self).await
-    }
-
-    /// Returns the keys of up to `limit` dead rows.
-    ///
-    /// # Errors
-    /// Fails if the server reports an error or the connection is lost.
-    pub async fn dead_keys(
-        &self,
-        database: &Database,
-        limit: usize,
-    ) -> Result<Vec<String>, SourceError> {
-        backlog::dead_keys(database, self, limit).await
-    }
-
-    /// Returns the first `limit` selected rows in delivery order. `id` is the event id column.
-    ///
-    /// # Errors
-    /// Fails if the server reports an error or the connection is lost.
-    pub async fn dead_rows(
-        &self,
-        database: &Database,
-        id: &str,
-        selection: &DeadSelection,
-        limit: usize,
-    ) -> Result<Vec<DeadRow>, SourceError> {
-        dead_rows::list(database, self, id, selection, limit).await
-    }
-
-    /// Makes the selected rows pending again, and returns them.
-    ///
-    /// # Errors
-    /// Fails if the server reports an error or the connection is lost.
-    pub async fn retry(
-        &self,
-        database: &Database,
-        id: &str,
-        selection: &DeadSelection,
-    ) -> Result<Vec<DeadRow>, SourceError> {
-        dead_rows::retry(database, self, id, selection).await
-    }
-
-    /// Marks the selected rows as delivered and records the reason, or deletes them if delivered
-    /// rows are not kept. Returns the affected rows.
-    ///
-    /// # Errors
-    /// Fails if the server reports an error or the connection is lost.
-    #[cfg(test)]
-    pub async fn discard(
-        &self,
-        database: &Database,
-        id: &str,
-        selection: &DeadSelection,
-        reason: &str,
-    ) -> Result<Vec<DeadRow>, SourceError> {
-        dead_rows::discard(database, self, id, selection, reason, None).await
     }
 }

@@ -4,7 +4,8 @@ use crate::model::DatabaseKind;
 use crate::source::poll::snapshots::{Arguments, StatementSnapshot, mappings};
 use crate::source::poll::{Cursor, DeadSelection, Purge, RowId};
 use crate::source::postgres::Database;
-use crate::source::sql::backlog::count_rejected;
+use crate::source::sql::backlog::{self, count_rejected};
+use crate::source::sql::dead_rows;
 use crate::source::sql::validation::sample_statuses;
 
 #[tokio::test]
@@ -41,14 +42,19 @@ async fn statements_match_the_snapshot() {
             out.run("reject", table.reject(db, row, Arguments::rejection(count)))
                 .await;
         }
-        out.run("backlog", table.backlog(db)).await;
+        out.run("backlog", backlog::count(db, &table)).await;
         out.run("rejected", count_rejected(db, &table)).await;
-        out.run("dead keys", table.dead_keys(db, 5)).await;
-        out.run("dead list", table.dead_rows(db, "id", by_id, 5))
+        out.run("dead keys", backlog::dead_keys(db, &table, 5))
             .await;
-        out.run("retry", table.retry(db, "id", all)).await;
-        out.run("discard", table.discard(db, "id", all, "it's old"))
+        out.run("dead list", dead_rows::list(db, &table, "id", by_id, 5))
             .await;
+        out.run("retry", dead_rows::retry(db, &table, "id", all))
+            .await;
+        out.run(
+            "discard",
+            dead_rows::discard(db, &table, "id", all, "it's old", None),
+        )
+        .await;
         out.run("purge", table.purge(db, None, Purge::Delete)).await;
         let page = RowId::from_values(["1"; 4]);
         out.run("stranded", table.find_stranded_rows(db, Some(&page), 1))
@@ -60,7 +66,7 @@ async fn statements_match_the_snapshot() {
             .await;
         out.run(
             "discard with triggers",
-            table.discard(db, "id", all, "it's old"),
+            dead_rows::discard(db, &table, "id", all, "it's old", None),
         )
         .await;
     }

@@ -6,8 +6,7 @@
 
 use crate::source::postgres::age::age_sql;
 use crate::source::postgres::{Database, SourceError};
-use crate::source::table::Table;
-use crate::source::table::{DeliveredRows, RowCondition};
+use crate::source::table::{DeliveredRows, RowCondition, Table};
 
 const OPERATION: &str = "looking for the rows of a restored table";
 

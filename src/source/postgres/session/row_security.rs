@@ -7,8 +7,7 @@ use postgres_protocol::escape::escape_identifier;
 
 use crate::model::{RelationId, TableName};
 use crate::source::postgres::{Database, SourceError, quoted};
-use crate::source::table::CapturedTable;
-use crate::source::table::{HiddenRows, RowSecurity};
+use crate::source::table::{CapturedTable, HiddenRows, RowSecurity};
 
 impl HiddenRows {
     /// Returns the statement that makes every row visible to the role.

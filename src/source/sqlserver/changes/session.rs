@@ -20,8 +20,7 @@ use crate::source::changes::{
     Change, ChangeBatch, ChangeContext, ChangeSession, ConnectorRows, Continuity, LogInspection,
     PendingCount, PositionStore, Result, SideRecord, SourcePosition,
 };
-use crate::source::table::FetchSize;
-use crate::source::table::Table;
+use crate::source::table::{FetchSize, Table};
 
 /// A connection, with what it knows about one connector's change tables and positions.
 pub(crate) struct ChangeTableSession {

@@ -1,3 +1,5 @@
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -152,5 +154,58 @@ fn error_names_an_unreadable_file_and_quotes_no_credentials() {
 
     let error = fetch(&container(None), &[(200, r#""the-secret""#)]).0;
     let message = error.unwrap_err().to_string();
+    assert!(!message.contains("the-secret"), "{message}");
+}
+
+/// Starts a mock server that gives these responses in order, and returns its URL.
+fn serve(responses: &'static [(u16, &'static str)]) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for (status, body) in responses {
+            let mut stream = BufReader::new(listener.accept().unwrap().0);
+            let lines = stream.by_ref().lines().map(Result::unwrap);
+            let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+            let length = head
+                .iter()
+                .find_map(|it| it.strip_prefix("content-length: "));
+            let mut request = vec![0; length.map_or(0, |it| it.parse().unwrap())];
+            stream.read_exact(&mut request).unwrap();
+
+            let head = format!("Connection: close\r\nContent-Length: {}", body.len());
+            write!(
+                stream.get_mut(),
+                "HTTP/1.1 {status} \r\n{head}\r\n\r\n{body}"
+            )
+            .unwrap();
+        }
+    });
+    url
+}
+
+#[test]
+fn credentials_are_fetched_over_http() {
+    let (_file, file) = token_file();
+    let web_identity = AwsCredentials::WebIdentity {
+        file,
+        role: "arn:aws:iam::1:role/relay".to_owned(),
+        endpoint: Some(serve(&[(200, STS_RESPONSE)])),
+    };
+    let endpoint = serve(&[(200, "session"), (200, "relay"), (200, METADATA_RESPONSE)]);
+
+    for source in [web_identity, AwsCredentials::Machine { endpoint }] {
+        assert_eq!(source.fetch("eu-central-1").unwrap().access_key_id, "A");
+    }
+}
+
+#[test]
+fn error_does_not_quote_a_response() {
+    let source = AwsCredentials::Container {
+        url: serve(&[(403, "invalid token the-secret")]),
+        authorization: Some(Authorization::Text("the-secret".into())),
+    };
+
+    let message = source.fetch("eu-central-1").unwrap_err().to_string();
+    assert!(message.contains("HTTP status 403"), "{message}");
     assert!(!message.contains("the-secret"), "{message}");
 }

@@ -10,8 +10,9 @@ use tokio_postgres::Row;
 use crate::model::{Column, RelationId, TableName, TypeOid};
 use crate::source::postgres::session::row_security::tables_row_security;
 use crate::source::postgres::{Database, SourceError};
-use crate::source::table::CapturedTable;
-use crate::source::table::{Generated, OutboxColumn, OutboxFacts, Partition, Storage};
+use crate::source::table::{
+    CapturedTable, Generated, OutboxColumn, OutboxFacts, Partition, Storage,
+};
 
 const PROPERTIES_QUERY: &str = "
 SELECT c.oid,

@@ -6,8 +6,7 @@ use super::published_tables::published_tables;
 use crate::model::{SlotName, TableName};
 use crate::source::postgres::age::age_sql;
 use crate::source::postgres::{Database, SourceError, SourceOptions, quoted};
-use crate::source::table::{DeliveredRows, RowCondition};
-use crate::source::table::{Generated, OutboxFacts};
+use crate::source::table::{DeliveredRows, Generated, OutboxFacts, RowCondition};
 
 /// A publication's settings and tables.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

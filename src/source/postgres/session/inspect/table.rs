@@ -7,8 +7,7 @@ use super::identity::add_identity_facts;
 use super::outbox::inspect_outboxes;
 use crate::model::{IgnoreReason, TableKind, TableName};
 use crate::source::postgres::{Database, PublicationAutocreate, SourceError, SourceOptions};
-use crate::source::table::CapturedTable;
-use crate::source::table::OutboxFacts;
+use crate::source::table::{CapturedTable, OutboxFacts};
 
 /// A captured table that is not an outbox.
 #[derive(Debug, Clone, PartialEq, Eq)]
