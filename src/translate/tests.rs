@@ -27,8 +27,10 @@ const JSON: Converter = Converter::Json {
 /// Returns a configuration with these values of the topic, key, value and headers options.
 fn config([topic, key, value, headers]: [&str; 4]) -> TranslatorConfig<'static> {
     let selector = |option, text| Selector::parse(option, text).ok();
-    let mut router = router::RouterSettings::default();
-    router.placements = parse_placements("kind:header").unwrap();
+    let mut router = router::RouterSettings {
+        placements: parse_placements("kind:header").unwrap(),
+        ..Default::default()
+    };
     router.set_message(MessageOptions {
         topic: Some(TopicTemplate::parse(topic, Naming::Kafka).unwrap()),
         key: match key {
