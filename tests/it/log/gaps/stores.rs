@@ -456,9 +456,7 @@ async fn assert_gap_opens_after_a_denial(lose: impl AsyncFnOnce(&Fixture, Outbox
     .await;
 
     let outboxd = fixture.setup.start().await;
-    // A row that the statistics lack would offset the deleted one. A session reports when it exits.
-    fixture.run_in_new_session(&insert("denied", 1)).await;
-    fixture.database.wait_until_confirmed().await;
+    fixture.deliver("denied").await;
     outboxd
         .wait_for_problem("state_not_stored", "not authorised")
         .await;
