@@ -14,8 +14,8 @@ use super::{Database, SourceError, SourceOptions};
 use crate::model::MappingOptions;
 
 /// Number of probe rounds. On a busy pool of two connections, each round fails to detect the
-/// pooler with a probability of at most 25%.
-const PROBE_ROUNDS: u32 = 12;
+/// pooler with a probability of at most one in eight.
+const PROBE_ROUNDS: u32 = 8;
 /// A query that takes longer than this is assumed to be queued for a server connection.
 const QUEUE_WAIT_THRESHOLD: Duration = Duration::from_secs(1);
 
@@ -106,15 +106,8 @@ impl Database {
         };
         // A LIFO pool gives both sessions the same backend; a round-robin pool gives each session
         // several.
-        for _ in 0..PROBE_ROUNDS {
-            if own_pid == other_pid
-                || other.backend().await? != other_pid
-                || self.backend().await? != own_pid
-            {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        let sessions = [(self, own_pid), (other, other_pid)];
+        Ok(own_pid == other_pid || changes_backend(sessions, Self::backend).await?)
     }
 
     /// Returns the other session's backend PID, or `None` if that session is still waiting for a
@@ -129,5 +122,39 @@ impl Database {
             };
         }
         Ok(None)
+    }
+}
+
+/// Returns whether either session gets another backend than the one that it is paired with.
+async fn changes_backend<S: Copy, F: Future<Output = Result<i32, SourceError>>>(
+    [own, other]: [(S, i32); 2],
+    query_backend: impl Fn(S) -> F,
+) -> Result<bool, SourceError> {
+    for _ in 0..PROBE_ROUNDS {
+        // Sessions that only took turns could keep in step with a round-robin pool of two.
+        for (session, pid) in [other, other, own] {
+            if query_backend(session).await? != pid {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::future::ready;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn round_robin_pool_is_detected_whichever_backend_is_next() {
+        for next in [0, 1] {
+            let turn = Cell::new(next);
+            let query_backend = |_| ready(Ok(turn.replace(turn.get() + 1) % 2));
+            let is_shared = changes_backend([("own", 0), ("other", 1)], query_backend).await;
+            assert!(is_shared.unwrap(), "{next}");
+        }
     }
 }
