@@ -30,17 +30,22 @@ pub(super) async fn retry_if_lost(error: Failure, gaps: &Gaps, source: &SourceOp
         return error;
     }
 
-    let look_up = async {
-        let database = gaps.servers().connect(source, None).await?;
-        database.slot_facts(&source.slot).await
-    };
-    match timeout(LOOKUP_TIMEOUT, look_up).await {
+    match timeout(LOOKUP_TIMEOUT, look_up_slot(gaps, source)).await {
         Ok(Ok(slot)) if slot.as_ref().is_none_or(SlotFacts::is_lost) => Failure::NotYet(format!(
             "replication slot {} can no longer be read",
             source.slot
         )),
         _ => error,
     }
+}
+
+/// Returns the configured slot, as a new session sees it.
+pub(super) async fn look_up_slot(
+    gaps: &Gaps,
+    source: &SourceOptions,
+) -> Result<Option<SlotFacts>, SourceError> {
+    let database = gaps.servers().connect(source, None).await?;
+    database.slot_facts(&source.slot).await
 }
 
 /// Returns the slot's history. The server is asked only for what a recovery of these slots depends on.

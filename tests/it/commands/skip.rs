@@ -1,15 +1,19 @@
 //! `outboxd skip` skips exactly one poison event.
 
+use std::sync::mpsc;
+
 use crate::log::gap_matrix::comment;
 use crate::support::database::TestDatabase;
 use crate::support::exactly_once;
 use crate::support::missing_events::reports_gap;
 use crate::support::missing_events::wait_for_open_gap;
 use crate::support::outboxd::{Outboxd, Setup, State};
+use crate::support::proxy::Proxy;
 use crate::support::services::{Services, skip_before_postgres};
+use crate::support::statement_filter::{Loss, StatementFilter};
 use crate::support::topic;
 use crate::support::topic::isolation::read_committed;
-use crate::support::{deduplicate, eventually};
+use crate::support::{WAIT_TIMEOUT, deduplicate, eventually};
 
 /// The ID of an event that cannot be routed to a valid topic.
 const POISON_ID: &str = "00000000-0000-0000-0000-000000000bad";
@@ -92,6 +96,38 @@ async fn failed_instance_resumes_after_event_is_skipped() {
         "{repeated}"
     );
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn skip_just_before_a_retry_takes_the_slot_is_counted() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let proxy = Proxy::with_postgres_target(database.services.pg_port).await;
+    let filter = StatementFilter::default();
+    proxy.set_filter(filter.clone());
+    let mut setup = Setup::new(&database);
+    setup.use_database_proxy(&proxy);
+    let mut outboxd = setup.start().await;
+    insert_events(&database).await;
+    let lsn = wait_for_poison_lsn(&mut outboxd).await;
+
+    let (report_retry, retry) = mpsc::channel();
+    let (release, released) = mpsc::channel::<()>();
+    // The rule silences nothing, but holds the statement until `release` is dropped.
+    filter.silence_once(Loss::Request, move |sql| {
+        if sql.contains("START_REPLICATION") && report_retry.send(()).is_ok() {
+            let _ = released.recv();
+        }
+        false
+    });
+    retry.recv_timeout(WAIT_TIMEOUT).expect("outboxd retries");
+    let arguments = ["--lsn", &lsn, "--id", POISON_ID, "--reason", "a test order"];
+    let output = Setup::new(&database).run_command("skip", &arguments);
+    output.assert_exit(0, &[&format!("Skipped event {POISON_ID}")]);
+    drop(release);
+
+    outboxd.wait_for_ready_status(200).await;
+    let skipped = outboxd.metric("outboxd_skipped_events_total").await;
+    assert_eq!(skipped, Some(1.0), "{}", outboxd.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -160,7 +160,11 @@ impl WalRelay<'_> {
                 let Some(prepared) = Box::pin(self.prepare(stop)).await? else {
                     return Ok(None);
                 };
-                let connect = status.alive_during(self.connect(&prepared));
+                let connect = status.alive_during(async {
+                    let connection = self.connect(&prepared).await?;
+                    self.detect_skipped_event().await?;
+                    Ok(connection)
+                });
                 let connection = tokio::select! {
                     biased;
                     connection = connect => connection,
@@ -245,7 +249,6 @@ impl WalRelay<'_> {
         backend_pid: i32,
     ) -> Result<EventTranslator, Failure> {
         self.session_timeout = prepared.wal_sender_timeout;
-        self.detect_skipped_event(prepared.confirmed);
 
         let mut translator = self.translator()?;
         self.outboxes.add(&system.system_id, &prepared.tables);

@@ -1,9 +1,10 @@
 //! The event that has stopped a connector, until it is delivered or skipped.
 
 use super::WalRelay;
-use crate::model::{Lsn, UnsentReason};
+use crate::model::UnsentReason;
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::gaps::ledger::Skipped;
+use crate::relay::wal::recovery_slot::look_up_slot;
 
 impl WalRelay<'_> {
     /// Records the event that stopped the connector.
@@ -31,13 +32,15 @@ impl WalRelay<'_> {
     }
 
     /// Counts the event that stopped the connector as skipped if another process (`outboxd skip`)
-    /// has advanced the slot past it.
-    pub(super) fn detect_skipped_event(&mut self, slot_lsn: Option<Lsn>) {
+    /// has advanced the slot past it. That can happen after the preflight, until this process has the slot.
+    pub(super) async fn detect_skipped_event(&mut self) -> Result<(), Failure> {
         let Some(lsn) = self.stopped_at else {
-            return;
+            return Ok(());
         };
-        if slot_lsn.is_none_or(|confirmed| confirmed <= lsn) {
-            return;
+        let slot = look_up_slot(&self.gaps, &self.config.source).await?;
+        let confirmed = slot.and_then(|slot| slot.confirmed_flush_lsn);
+        if confirmed.is_none_or(|confirmed| confirmed <= lsn) {
+            return Ok(());
         }
         self.stopped_at = None;
 
@@ -49,5 +52,6 @@ impl WalRelay<'_> {
                  the slot has advanced past that transaction."
             );
         }
+        Ok(())
     }
 }
