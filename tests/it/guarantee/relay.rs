@@ -169,7 +169,7 @@ impl Relay {
     }
 
     /// Returns `None` while the process does not listen.
-    async fn verdict(&self) -> Option<Verdict> {
+    pub async fn verdict(&self) -> Option<Verdict> {
         let body = http::try_get(&self.process().http_address()?, "/overview").await?;
         let overview: Value = serde_json::from_str(&body).expect(&body);
         let connector = overview["connectors"].get(0)?;

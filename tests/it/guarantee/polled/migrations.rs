@@ -38,8 +38,15 @@ pub async fn mark_gets_a_default(mut deployment: Deployment) {
     let now = deployment.source.syntax().now;
     deployment.source.set_default("processed_at", now).await;
     deployment.wait_for_problem("default_mark").await;
-    insert_unsent(&deployment, OUTBOX, 1000, ["", ""]).await;
-    deployment.wait_for_problem("row_state_unclear").await;
+    // A row that precedes outboxd's first look at the table is not known to be new.
+    let mut unsent = 0;
+    eventually("row_state_unclear is reported", async || {
+        insert_unsent(&deployment, OUTBOX, 2000 + unsent, ["", ""]).await;
+        unsent += 1;
+        let problems = deployment.relay.verdict().await?.problems;
+        (problems.into_iter()).find(|problem| problem.cause == "row_state_unclear")
+    })
+    .await;
     let check = deployment.run("check");
     assert!(check.stdout.contains("no marked row is deleted"), "{check}");
 
@@ -58,7 +65,8 @@ pub async fn mark_gets_a_default(mut deployment: Deployment) {
     deployment.write("a").await;
     deployment.assert_delivered().await;
     deployment.wait_for_problem("default_mark").await;
-    assert_eq!(deployment.source.count(OUTBOX, "id >= 1000").await, 2);
+    let kept = deployment.source.count(OUTBOX, "id >= 1000").await;
+    assert_eq!(kept, unsent + 1);
 }
 
 pub async fn detected_key_is_renamed(mut deployment: Deployment) {
