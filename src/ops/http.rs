@@ -4,13 +4,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Router;
 use axum::extract::{ConnectInfo, Query, State as Shared};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use axum::{Extension, Router};
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use serde::Serialize;
@@ -182,9 +184,13 @@ async fn serve_connections(listener: TcpListener, router: Router, idle_timeout: 
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         let (socket, peer) = reserve.accept(&listener).await;
         let reserve = Arc::clone(&reserve);
-        let service = router.clone().layer(Extension(ConnectInfo(peer)));
+        let routes = TowerToHyperService::new(router.clone());
+        // `Router::layer` would rebuild every route for each connection.
+        let service = service_fn(move |mut request: hyper::Request<Incoming>| {
+            request.extensions_mut().insert(ConnectInfo(peer));
+            routes.call(request)
+        });
         tokio::spawn(async move {
-            let service = TowerToHyperService::new(service);
             let connection = http1::Builder::new()
                 .timer(TokioTimer::new())
                 .header_read_timeout(idle_timeout)
