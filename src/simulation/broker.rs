@@ -276,7 +276,16 @@ impl BrokerAccess {
 
     fn handle<T>(&self, request: impl Fn(&mut Broker, &World) -> T) -> T {
         let mut broker = self.broker();
+        let earlier_count = broker.stored.len();
         let response = request(&mut broker, self.world());
+        // With transactions, a former reader is fenced.
+        if self.world().options.sink != Sink::ExactlyOnce {
+            let process = self.process.to_string();
+            for (_, record) in &broker.stored[earlier_count..] {
+                self.world().oracle().on_sent_by(&process, record);
+            }
+        }
+
         // A delayed request does the most harm between two others, which a timer would rarely hit.
         let oldest = broker.delayed.keys().next().copied();
         if oldest.is_some_and(|id| fastrand::u8(..3) == 0 && broker.receive_delayed(id)) {

@@ -15,8 +15,19 @@
 //! - Exactly-once delivery has only its documented duplicates. The default mode has none while the
 //!   faults are only clean stops, only retried requests or only lost database connections (rule
 //!   R4), unless a topic's lookup is so slow that the polling loop takes the topic for missing.
+//! - Without the router, each key ends on its last change, unless an instance has stored one of its
+//!   records after another has taken the slot, or a fault in `Scenario::promises_last_changes` occurs.
 //! - What a producer holds, and the limits of each read, stay within the memory budget.
 //! - Within 180 virtual seconds after the faults end, nothing is pending and health is green.
+//!
+//! Two limits of the product, which the manual states, are not tested:
+//!
+//! - After a restore whose traces a later recovery has replaced, a gap counts as covering every earlier
+//!   row of its tables, although only `audit --all` would compare them.
+//! - With exactly-once delivery, no polled row is reset if its mark has missed another row, because
+//!   it could be marked again without being sent.
+//!
+//! An allowance must apply only to the events that its fault has touched.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -194,6 +205,10 @@ pub(super) struct Oracle {
     unlisted_tables: BTreeSet<usize>,
     /// See [`Self::on_unreceived`].
     passable_topics: BTreeSet<String>,
+    /// The process that has last started to stream from the slot.
+    reader: Option<String>,
+    /// The topics and keys of the records that any other process has stored.
+    late_keys: BTreeSet<(String, Vec<u8>)>,
 }
 
 impl Oracle {
@@ -203,6 +218,8 @@ impl Oracle {
             events: Vec::new(),
             unlisted_tables: BTreeSet::new(),
             passable_topics: BTreeSet::new(),
+            reader: None,
+            late_keys: BTreeSet::new(),
         }
     }
 
@@ -360,11 +377,19 @@ impl Oracle {
         }
     }
 
-    /// Records that a restore or a failover may have lost a streamed transaction. That also voids a position
-    /// that is stored afterwards, for events which the former server has streamed.
-    pub(super) fn on_wal_lost(&mut self) {
-        for event in self.events.iter_mut().filter(|it| it.is_committed) {
-            event.max_deliveries += 1;
+    /// Records that a restore or a failover may have lost a streamed transaction, after which no position in
+    /// Kafka covers these events. They are those since the slot's position on the new server.
+    pub(super) fn on_wal_lost(&mut self, repeated: &[EventNumber]) {
+        for number in repeated {
+            self.events[*number].max_deliveries += 1;
+        }
+    }
+
+    /// Records who has sent a stored record. A process retries its requests until it notices a takeover.
+    pub(super) fn on_sent_by(&mut self, process: &str, record: &Record) {
+        if self.reader.as_ref().is_some_and(|reader| reader != process) {
+            let key = (record.topic.clone(), record.key.clone());
+            self.late_keys.insert(key);
         }
     }
 
@@ -378,6 +403,10 @@ impl Oracle {
     }
 
     // === The database ===
+
+    pub(super) fn on_stream_start(&mut self, process: &str) {
+        self.reader = Some(process.to_owned());
+    }
 
     /// Judges the limits of a read. Even the smallest budget allows a batch of 64 KiB.
     pub(super) fn on_read(&self, events: usize, bytes: usize) -> Verdict {
@@ -430,10 +459,10 @@ impl Oracle {
             .rev()
             .filter(|(_, record)| !record.is_dead_letter)
         {
-            let last = last_events
-                .entry((&record.topic, &record.key))
-                .or_insert(number);
-            if number > *last && !self.events[*number].is_excused {
+            let key = (record.topic.clone(), record.key.clone());
+            let has_late_copy = self.late_keys.contains(&key);
+            let last = last_events.entry(key).or_insert(number);
+            if number > *last && !self.events[*number].is_excused && !has_late_copy {
                 return Err(Violation::Reverted(*number));
             }
         }
@@ -577,6 +606,33 @@ mod tests {
             oracle().on_compacted(&stored[..3]),
             Err(Violation::Reverted(1))
         );
+    }
+
+    #[test]
+    fn takeover_excuses_only_the_keys_that_the_former_reader_sends() {
+        let stored = [0, 1, 0].map(|number| (number, record(number)));
+        let other_key = Record {
+            key: "other".into(),
+            ..record(0)
+        };
+        let mut oracle = oracle();
+        oracle.on_stream_start("new");
+        oracle.on_sent_by("new", &record(0));
+        oracle.on_sent_by("former", &other_key);
+        assert_eq!(oracle.on_compacted(&stored), Err(Violation::Reverted(1)));
+
+        oracle.on_sent_by("former", &record(0));
+        assert_eq!(oracle.on_compacted(&stored), Ok(()));
+    }
+
+    #[test]
+    fn lost_wal_excuses_no_duplicate_from_before_the_slots_position() {
+        let mut oracle = oracle();
+        oracle.on_wal_lost(&[1]);
+        for number in [0, 1, 1] {
+            assert_eq!(oracle.on_stored(&record(number)), Ok(number));
+        }
+        assert_eq!(oracle.on_stored(&record(0)), Err(Violation::Duplicated(0)));
     }
 
     #[test]

@@ -280,13 +280,7 @@ impl Scenario {
         use Fault::*;
         let exceptions = [DelayedRequest, Freeze, LostPosition, LostSlot, NewTableList];
         let has_had = |fault| self.world.has_had(fault);
-        // Unless it is fenced, a replica that has not noticed a takeover still retries its records.
-        let is_fenced = self.world.options.sink == Sink::ExactlyOnce;
-        let is_delayed = [BrokerOutage, Throttling, FailedClient]
-            .into_iter()
-            .any(has_had);
-        let may_send_late = self.replicas.len() > 1 && !is_fenced && is_delayed;
-        !self.world.options.has_router && !may_send_late && !exceptions.into_iter().any(has_had)
+        !self.world.options.has_router && !exceptions.into_iter().any(has_had)
     }
 
     /// Ends the faults of requests, and requires that everything is delivered, that the replicas

@@ -17,15 +17,16 @@ impl State {
     pub(super) fn fail_over(&mut self) {
         let decoded = self.decoded;
         self.lose_transactions(fastrand::usize(..4), "the standby lacks");
-        if decoded > self.wal_end {
-            self.world.oracle().on_wal_lost();
-        }
+        let has_lost_streamed = decoded > self.wal_end;
 
         self.timelines.push(TimelineSwitch {
             timeline: self.identity().timeline,
             end: Lsn::new(self.wal_end),
         });
         self.recover();
+        if has_lost_streamed {
+            self.allow_repeats();
+        }
         self.take_slot_of_standby();
         self.is_slot_synced = true;
         self.record_new_server(Fault::Failover);
@@ -34,7 +35,6 @@ impl State {
     /// Returns to a copy of the server's files, as from the snapshot of a disk. The timeline stays, and
     /// the copy of a stopped server even keeps its statistics.
     pub(super) fn restore(&mut self) {
-        let end = self.wal_end;
         self.lose_transactions(fastrand::usize(1..8), "the copy lacks");
         let statistics = (fastrand::u64(..=self.reads), self.resets);
         self.recover();
@@ -44,9 +44,15 @@ impl State {
         }
 
         self.restored_at = Some(self.started_at);
-        self.end_before_restore = self.end_before_restore.max(Some(end));
-        self.world.oracle().on_wal_lost();
+        self.allow_repeats();
         self.record_new_server(Fault::Restore);
+    }
+
+    /// Lets the events since the slot's position be sent once more.
+    fn allow_repeats(&self) {
+        let rows = self.rows(self.confirmed..u64::MAX);
+        let events = Vec::from_iter(rows.map(|(_, row)| row.number));
+        self.world.oracle().on_wal_lost(&events);
     }
 
     /// Cuts off up to this many transactions, whose positions and IDs are then used again.

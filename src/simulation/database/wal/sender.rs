@@ -34,6 +34,10 @@ pub(super) fn start(
         is_reply_requested: false,
     });
     (server.world).record(&link.process, format_args!("streams from {start:X}"));
+    server
+        .world
+        .oracle()
+        .on_stream_start(&link.process.to_string());
     let sender = Sender {
         server: Arc::clone(server),
         link: Arc::clone(link),

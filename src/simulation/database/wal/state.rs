@@ -53,9 +53,7 @@ pub(super) struct State {
     pub(super) timelines: Vec<TimelineSwitch>,
     pub(super) recovery_end: Option<u64>,
     pub(super) started_at: i64,
-    /// The furthest end that the WAL had before any restore of the server's files.
-    pub(super) end_before_restore: Option<u64>,
-    /// The time of the last such restore, and of the last one whose traces a later recovery has replaced.
+    /// The time of the last restore of the server's files, and of the last one whose traces a later recovery has replaced.
     pub(super) restored_at: Option<i64>,
     pub(super) hidden_restore: Option<i64>,
     /// The slot that the connector's file names, which may not exist yet.
@@ -112,7 +110,6 @@ impl State {
             timelines: Vec::new(),
             recovery_end: None,
             started_at: 0,
-            end_before_restore: None,
             restored_at: None,
             hidden_restore: None,
             slot_name: "claims".to_owned(),
@@ -338,7 +335,8 @@ impl State {
         // No relay confirms this position. After a failover, one that did would look unmoved.
         let position = skipped[skipped.len() - 1].commit + 1;
         // That looks like a slot which has fallen back (docs/concepts/gaps.md, "Limits on PostgreSQL").
-        if Some(position) <= self.end_before_restore {
+        let stored = self.stored_gaps()["checkpoint"]["mark"]["lsn"].as_u64();
+        if self.restored_at.is_some() && Some(position) <= stored {
             return;
         }
 
