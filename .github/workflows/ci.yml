@@ -29,6 +29,7 @@ jobs:
           - { name: cargo-test, command: cargo test }
           - { name: cargo-install, command: cargo install --path . --locked }
           - { name: tests, command: .ci/run tests }
+          - { name: slow, command: .ci/run slow }
           - { name: kills, command: .ci/run kills }
           - { name: checks, command: .ci/run checks }
     runs-on: ubuntu-24.04
