@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use super::failover::apply_failover;
@@ -18,9 +19,9 @@ use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, Stall};
 use crate::relay::gaps::wal::Gaps;
-use crate::source::postgres::{SlotFacts, SlotSession, SourceError, SourceOptions};
+use crate::source::postgres::{Server, SlotFacts, SlotSession, SourceError, SourceOptions};
 
-/// The time allowed for finding out whether a stream has failed because of its slot.
+/// The time allowed for a look at the slot on which delivery does not depend.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Makes a stream's fatal error retryable if its slot is lost. The preflight then holds a position
@@ -30,7 +31,7 @@ pub(super) async fn retry_if_lost(error: Failure, gaps: &Gaps, source: &SourceOp
         return error;
     }
 
-    match timeout(LOOKUP_TIMEOUT, look_up_slot(gaps, source)).await {
+    match look_up_slot(gaps, source, None).await {
         Ok(Ok(slot)) if slot.as_ref().is_none_or(SlotFacts::is_lost) => Failure::NotYet(format!(
             "replication slot {} can no longer be read",
             source.slot
@@ -39,13 +40,17 @@ pub(super) async fn retry_if_lost(error: Failure, gaps: &Gaps, source: &SourceOp
     }
 }
 
-/// Returns the configured slot, as a new session sees it.
+/// Returns the configured slot, as a new session on this server, or else on the primary, sees it.
 pub(super) async fn look_up_slot(
     gaps: &Gaps,
     source: &SourceOptions,
-) -> Result<Option<SlotFacts>, SourceError> {
-    let database = gaps.servers().connect(source, None).await?;
-    database.slot_facts(&source.slot).await
+    server: Option<&Server>,
+) -> Result<Result<Option<SlotFacts>, SourceError>, Elapsed> {
+    let look_up = async {
+        let database = gaps.servers().connect(source, server).await?;
+        database.slot_facts(&source.slot).await
+    };
+    timeout(LOOKUP_TIMEOUT, look_up).await
 }
 
 /// Returns the slot's history. The server is asked only for what a recovery of these slots depends on.

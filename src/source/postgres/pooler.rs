@@ -14,7 +14,7 @@ use super::{Database, SourceError, SourceOptions};
 use crate::model::MappingOptions;
 
 /// Number of probe rounds. On a busy pool of two connections, each round fails to detect the
-/// pooler with a probability of at most one in eight.
+/// pooler with a probability of about one in eight.
 const PROBE_ROUNDS: u32 = 8;
 /// A query that takes longer than this is assumed to be queued for a server connection.
 const QUEUE_WAIT_THRESHOLD: Duration = Duration::from_secs(1);

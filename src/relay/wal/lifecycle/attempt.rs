@@ -51,6 +51,7 @@ impl WalRelay<'_> {
         };
         let (stream, inbound, system) = connection;
         let translator = self.on_connected(&mut prepared, &system, stream.backend_pid())?;
+        Box::pin(self.detect_skipped_event(&prepared)).await;
 
         let timeouts = FeedbackTimeouts::new(source.status_interval, prepared.wal_sender_timeout);
         let mut upstream = Upstream::new(stream, timeouts, status.clone());
@@ -160,11 +161,7 @@ impl WalRelay<'_> {
                 let Some(prepared) = Box::pin(self.prepare(stop)).await? else {
                     return Ok(None);
                 };
-                let connect = status.alive_during(async {
-                    let connection = self.connect(&prepared).await?;
-                    self.detect_skipped_event().await?;
-                    Ok(connection)
-                });
+                let connect = status.alive_during(self.connect(&prepared));
                 let connection = tokio::select! {
                     biased;
                     connection = connect => connection,

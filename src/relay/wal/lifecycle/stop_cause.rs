@@ -4,6 +4,7 @@ use super::WalRelay;
 use crate::model::UnsentReason;
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::gaps::ledger::Skipped;
+use crate::relay::wal::prepare::PreparedStream;
 use crate::relay::wal::recovery_slot::look_up_slot;
 
 impl WalRelay<'_> {
@@ -32,15 +33,19 @@ impl WalRelay<'_> {
     }
 
     /// Counts the event that stopped the connector as skipped if another process (`outboxd skip`)
-    /// has advanced the slot past it. That can happen after the preflight, until this process has the slot.
-    pub(super) async fn detect_skipped_event(&mut self) -> Result<(), Failure> {
+    /// has advanced the slot past it.
+    pub(super) async fn detect_skipped_event(&mut self, prepared: &PreparedStream) {
         let Some(lsn) = self.stopped_at else {
-            return Ok(());
+            return;
         };
-        let slot = look_up_slot(&self.gaps, &self.config.source).await?;
-        let confirmed = slot.and_then(|slot| slot.confirmed_flush_lsn);
+        // The skip may have ended since the preflight. Delivery does not depend on the answer.
+        let server = Some(&prepared.server);
+        let confirmed = match look_up_slot(&self.gaps, &self.config.source, server).await {
+            Ok(Ok(Some(slot))) => slot.confirmed_flush_lsn,
+            _ => prepared.confirmed,
+        };
         if confirmed.is_none_or(|confirmed| confirmed <= lsn) {
-            return Ok(());
+            return;
         }
         self.stopped_at = None;
 
@@ -52,6 +57,5 @@ impl WalRelay<'_> {
                  the slot has advanced past that transaction."
             );
         }
-        Ok(())
     }
 }
