@@ -15,8 +15,8 @@
 //! - Exactly-once delivery has only its documented duplicates. The default mode has none while the
 //!   faults are only clean stops, only retried requests or only lost database connections (rule
 //!   R4), unless a topic's lookup is so slow that the polling loop takes the topic for missing.
-//! - Without the router, each key ends on its last change, unless an instance has stored one of its
-//!   records after another has taken the slot, or a fault in `Scenario::promises_last_changes` occurs.
+//! - Without the router, each key ends on its last change, unless an instance has stored its last
+//!   record after another has taken the slot, or a fault in `Scenario::promises_last_changes` occurs.
 //! - What a producer holds, and the limits of each read, stay within the memory budget.
 //! - Within 180 virtual seconds after the faults end, nothing is pending and health is green.
 //!
@@ -207,7 +207,7 @@ pub(super) struct Oracle {
     passable_topics: BTreeSet<String>,
     /// The process that has last started to stream from the slot.
     reader: Option<String>,
-    /// The topics and keys of the records that any other process has stored.
+    /// The topics and keys whose last record another process has stored.
     late_keys: BTreeSet<(String, Vec<u8>)>,
 }
 
@@ -387,9 +387,11 @@ impl Oracle {
 
     /// Records who has sent a stored record. A process retries its requests until it notices a takeover.
     pub(super) fn on_sent_by(&mut self, process: &str, record: &Record) {
+        let key = (record.topic.clone(), record.key.clone());
         if self.reader.as_ref().is_some_and(|reader| reader != process) {
-            let key = (record.topic.clone(), record.key.clone());
             self.late_keys.insert(key);
+        } else {
+            self.late_keys.remove(&key);
         }
     }
 
@@ -609,7 +611,7 @@ mod tests {
     }
 
     #[test]
-    fn takeover_excuses_only_the_keys_that_the_former_reader_sends() {
+    fn takeover_excuses_only_keys_that_end_on_the_former_readers_record() {
         let stored = [0, 1, 0].map(|number| (number, record(number)));
         let other_key = Record {
             key: "other".into(),
@@ -617,6 +619,7 @@ mod tests {
         };
         let mut oracle = oracle();
         oracle.on_stream_start("new");
+        oracle.on_sent_by("former", &record(0));
         oracle.on_sent_by("new", &record(0));
         oracle.on_sent_by("former", &other_key);
         assert_eq!(oracle.on_compacted(&stored), Err(Violation::Reverted(1)));

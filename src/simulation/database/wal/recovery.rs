@@ -24,10 +24,10 @@ impl State {
             end: Lsn::new(self.wal_end),
         });
         self.recover();
+        self.take_slot_of_standby();
         if has_lost_streamed {
             self.allow_repeats();
         }
-        self.take_slot_of_standby();
         self.is_slot_synced = true;
         self.record_new_server(Fault::Failover);
     }
