@@ -43,10 +43,11 @@ pub async fn mark_gets_a_default(mut deployment: Deployment) {
     eventually("row_state_unclear is reported", async || {
         insert_unsent(&deployment, OUTBOX, 2000 + unsent, ["", ""]).await;
         unsent += 1;
-        let problems = deployment.relay.verdict().await?.problems;
-        (problems.into_iter()).find(|problem| problem.cause == "row_state_unclear")
+        let verdict = deployment.relay.verdict().await?;
+        verdict.has_cause(&["row_state_unclear"]).then_some(())
     })
     .await;
+    deployment.wait_for_problem("row_state_unclear").await;
     let check = deployment.run("check");
     assert!(check.stdout.contains("no marked row is deleted"), "{check}");
 
