@@ -150,7 +150,7 @@ impl WalSurvey<'_> {
         has_owner: bool,
         topics: &TopicSearch,
     ) -> Result<Record, SourceError> {
-        // A named topic counts even beside a comment, because a read of the state merges it in.
+        // A named topic counts even beside a comment, because it may have the later state.
         if !state.is_known() || self.store.has_named_topic() && !topics.unread.is_empty() {
             return Ok(Record::Unreadable);
         }

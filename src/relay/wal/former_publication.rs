@@ -6,6 +6,7 @@
 use super::findings::{check_omitted_operations, check_publishable};
 use crate::model::finding::Finding;
 use crate::model::{Cause, Xid, advice, sql};
+use crate::relay::gaps::ledger::GapLedger;
 use crate::relay::gaps::wal::{Stored, WalStore};
 use crate::source::postgres::{
     Database, Observation, Pending, RecordedSlot, SlotSession, SourceError, SourceOptions,
@@ -105,7 +106,13 @@ impl FormerPublication {
         // Without a fingerprint, gap detection judges the publication by its age.
         let mut state = self.stored.clone();
         state.set_fingerprint(current.map(|publication| publication.fingerprint));
-        let update = store.update(database, |stored| stored.inherit(&state));
+        let update = store.update(database, |stored| {
+            // The former publication has taken over any earlier state, and may have closed its gaps.
+            if stored.has_checkpoint() {
+                stored.gaps.ledger = GapLedger::default();
+            }
+            stored.inherit(&state);
+        });
         ignore_deferrable_error(update.await.map(drop))
     }
 }

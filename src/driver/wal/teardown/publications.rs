@@ -156,7 +156,7 @@ impl<'c> Publications<'c> {
         as_publication_owner_sql(&options, &statement)
     }
 
-    /// Adds a loss for each comment with state that a start would not read, and that `own` has not taken over.
+    /// Adds a loss for each comment with state that a start would not read, if it has a gap or is later than `own`.
     pub(super) fn add_unread_comments(
         &self,
         own: &StoredState,
@@ -173,7 +173,8 @@ impl<'c> Publications<'c> {
             let name = &publication.name;
             let mut unread = retired.to_vec();
             unread.retain(|slot| {
-                !own.has_seen(&StoredState::parse(Some(&publication.comment), slot))
+                let other = StoredState::parse(Some(&publication.comment), slot);
+                !other.gaps.open.is_empty() || other.is_later_than(own)
             });
 
             if publication.has_state_of(&unread) && !read.contains(name) {

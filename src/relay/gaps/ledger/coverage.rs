@@ -126,33 +126,6 @@ impl KnownTables {
         self.unlisted_since.clone().unwrap_or_default()
     }
 
-    pub(crate) fn is_unlisted_since_unknown(&self) -> bool {
-        self.unlisted_since == Some(GapBoundary::default())
-    }
-
-    /// Records that the `dropped` outboxes may have been left out at any time.
-    pub(crate) fn forget_unlisted_since(&mut self) {
-        self.unlisted_since = (!self.dropped.is_empty()).then(GapBoundary::default);
-    }
-
-    /// Adds the outboxes that only `other` knows, which have been left out since an unknown time.
-    pub(crate) fn add_unlisted(&mut self, other: &Self) {
-        let known = BTreeSet::from_iter(self.all());
-        let unknown = other.all().filter(|name| !known.contains(name));
-        let room = MAX_DROPPED.saturating_sub(self.dropped.len());
-        let unknown = BTreeSet::from_iter(unknown.take(room));
-
-        if !unknown.is_empty() {
-            self.dropped.extend(unknown);
-            self.forget_unlisted_since();
-        }
-    }
-
-    fn all(&self) -> impl Iterator<Item = NameHash> {
-        let absent = self.dropped.iter().chain(&self.awaited);
-        self.names.iter().chain(absent).copied()
-    }
-
     pub(crate) fn has_selection(&self, selection: u32) -> bool {
         self.selection == Some(selection)
     }
@@ -166,13 +139,6 @@ impl KnownTables {
     pub(crate) fn has_other_than(&self, tables: &[(RelationId, TableName)]) -> bool {
         let names: BTreeSet<NameHash> = tables.iter().map(|(_, name)| hash(name)).collect();
         !self.names.is_subset(&names)
-    }
-
-    /// Returns whether these settings may have left out an outbox of `other`, at a time that it does not know.
-    pub(crate) fn may_have_left_out(&self, other: &Self) -> bool {
-        let is_lacking = |name| !self.names.contains(name);
-        self.selection != other.selection && other.names.iter().any(is_lacking)
-            || self.unlisted_since != other.unlisted_since && other.dropped.iter().any(is_lacking)
     }
 
     /// Adds an outbox that the unchanged settings match.
@@ -205,7 +171,8 @@ impl KnownTables {
         since: GapBoundary,
     ) {
         match self.selection.replace(selection) {
-            None => self.forget_unlisted_since(),
+            // The dropped outboxes may have been left out at any time.
+            None => self.unlisted_since = Some(GapBoundary::default()),
             Some(earlier) if earlier != selection && self.has_other_than(tables) => {
                 self.unlisted_since.get_or_insert_with(|| since.clone());
             }

@@ -59,9 +59,6 @@ impl Gaps {
         if is_held_by_relay(&now) {
             return Err(Failure::SlotTaken);
         }
-        if is_takeover || !opened.is_empty() {
-            self.store().mark_former_topic_unread();
-        }
         Ok(self.report(database, occasion, opened, &now).await?)
     }
 
@@ -121,6 +118,8 @@ impl Gaps {
             if self.0.generation.load(Ordering::Relaxed) == generation {
                 self.0.generation.fetch_add(1, Ordering::Relaxed);
                 load(&mut tracker, &now, state);
+                let store = self.store();
+                tracker.may_be_stale = store.has_named_topic() && store.is_topic_unread();
                 let opened = tracker.observe(&now, occasion, predates_slot);
                 return Ok((opened, now));
             }

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::first_start::FirstStartNote;
 use crate::model::{ConnectorIdentity, Lsn, Operations, SlotName};
-use crate::relay::gaps::ledger::{Gap, GapBoundary, GapLedger, KnownTables};
+use crate::relay::gaps::ledger::{GapBoundary, GapLedger, KnownTables};
 use crate::source::postgres::{
     Observation, PublicationFacts, PublicationFingerprint, SlotRecord, SourceOptions,
     owner_record_prefix, slot_mark,
@@ -38,38 +38,11 @@ pub(crate) struct Stored {
     pub(super) origin: Origin,
 }
 
-/// What ties a state to other stores, or to a former slot or publication.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Origin {
     /// The publication with which the slot is read, unless the state is in its comment.
     pub(super) publication: Option<String>,
-    /// The id and `until_xid` of each gap that was taken from another store.
-    pub(super) taken: Vec<(u64, u32)>,
-    /// The time of each checkpoint that was read in another store (format 7).
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) seen: Vec<i64>,
-}
-
-impl Origin {
-    pub(super) fn add_taken(&mut self, gaps: impl Iterator<Item = (u64, u32)>) {
-        remember(&mut self.taken, gaps);
-    }
-
-    pub(super) fn add_seen(&mut self, times: impl Iterator<Item = i64>) {
-        remember(&mut self.seen, times);
-    }
-}
-
-/// Adds the items that are new, and forgets the oldest ones beyond a limit.
-fn remember<T: PartialEq>(list: &mut Vec<T>, items: impl Iterator<Item = T>) {
-    const LIMIT: usize = 64;
-    for item in items {
-        if !list.contains(&item) {
-            list.push(item);
-        }
-    }
-    list.drain(..list.len().saturating_sub(LIMIT));
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -142,8 +115,8 @@ pub(super) struct PublicationCheckpoint {
     /// Whether the slot was lost after this checkpoint, so that any slot of its name is a replacement.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_lost: bool,
-    /// The server's time at the writer's last observation, or just after the previous checkpoint's if that
-    /// is later. It orders the stores. Releases up to 0.1.5 store none.
+    /// The server's time at the writer's last observation. It also grows with every change of the state,
+    /// and so orders the stores. Releases up to 0.1.5 store none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) observed_at: Option<i64>,
     /// The updates and deletes that have been streamed, if any.
@@ -157,14 +130,6 @@ impl CommentGaps {
         let previous = self.checkpoint.as_ref().and_then(|old| old.observed_at);
         let earliest = previous.map(|time| time.saturating_add(1));
         checkpoint.observed_at = checkpoint.observed_at.max(earliest);
-
-        // A merge may have learnt this after the writer has taken over the lists.
-        if let Some((tables, previous)) = checkpoint.tables.as_mut().zip(self.known_tables())
-            && previous.is_unlisted_since_unknown()
-        {
-            tables.add_unlisted(previous);
-            tables.forget_unlisted_since();
-        }
         self.checkpoint = Some(checkpoint);
     }
 
@@ -173,9 +138,6 @@ impl CommentGaps {
         self.checkpoint.as_ref()?.tables.as_ref()
     }
 
-    pub(super) fn known_tables_mut(&mut self) -> Option<&mut KnownTables> {
-        self.checkpoint.as_mut()?.tables.as_mut()
-    }
 }
 
 impl Deref for CommentGaps {
@@ -326,19 +288,15 @@ impl Stored {
         }
     }
 
-    /// Returns the time of the checkpoint, unless an earlier release has written it.
-    pub(super) fn observed_at(&self) -> Option<i64> {
-        self.gaps.checkpoint.as_ref()?.observed_at
-    }
-
-    /// Returns whether this has taken over the last checkpoint of `other`, with the gaps of that time.
-    pub(crate) fn has_seen(&self, other: &Self) -> bool {
-        let time = other.observed_at();
-        time.is_some_and(|time| self.origin.seen.contains(&time))
+    /// Makes this state later than any copy of it that another store has.
+    pub(super) fn count_change(&mut self) {
+        if let Some(checkpoint) = &mut self.gaps.checkpoint {
+            checkpoint.observed_at = checkpoint.observed_at.map(|time| time.saturating_add(1));
+        }
     }
 
     /// Returns whether this is a later state of the same slot.
-    pub(in crate::relay) fn is_later_than(&self, other: &Self) -> bool {
+    pub(crate) fn is_later_than(&self, other: &Self) -> bool {
         match (&self.gaps.checkpoint, &other.gaps.checkpoint) {
             // A failover or a restore can take positions back, but not the time.
             (Some(own), Some(theirs)) => match own.observed_at.zip(theirs.observed_at) {
@@ -357,34 +315,13 @@ impl Stored {
         })
     }
 
-    /// Returns this state's version of a gap. One that an audit has left unverified keeps its id, but is
-    /// no longer open.
-    pub(super) fn find_copy(&self, gap: &Gap) -> Option<&Gap> {
-        let mut gaps = self.gaps.all();
-        gaps.find(|own| own.id == gap.id && own.is_unverified() == gap.is_unverified())
-    }
-
-    /// Returns whether this has taken a gap from another store. One that was extended since counts as another.
-    pub(super) fn has_taken(&self, gap: &Gap) -> bool {
-        self.origin.taken.contains(&(gap.id, gap.until_xid))
-    }
-
-    /// Returns whether this has closed a gap of another store.
-    pub(super) fn has_closed(&self, gap: &Gap) -> bool {
-        let is_open = self.gaps.open.iter().any(|open| open.id == gap.id);
-        self.has_taken(gap) && !is_open && self.find_copy(gap).is_none()
-    }
-
     /// Takes over the state of the connector's former slot or publication. Open gaps of both remain.
     pub(in crate::relay) fn inherit(&mut self, former: &Self) {
         self.record.clone_from(&former.record);
         let own = std::mem::replace(&mut self.gaps, former.gaps.clone());
-        for gap in own.all().filter(|gap| !former.has_closed(gap)) {
+        for gap in own.all() {
             self.gaps.include(gap);
         }
-
-        let seen = former.origin.seen.iter().copied();
-        self.origin.add_seen(seen.chain(former.observed_at()));
     }
 
     /// Forgets the slot's position, because its reader is still moving it.

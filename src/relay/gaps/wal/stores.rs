@@ -7,15 +7,14 @@
 //! 3. The offsets `topic` that the settings name.
 //!
 //! The catalog comes before the settings, so that replicas and commands agree even if their files do
-//! not. A read `merge`s the other stores in, and the next `update` thereby moves the `state`.
+//! not. After a change of the store, the former one has the later `state`, which the next `update` `import`s.
 
 mod decisions;
-mod merge;
+mod import;
 mod records;
 mod removal;
 mod state;
 mod topic;
-mod unseen;
 mod update;
 
 use std::sync::Arc;
@@ -38,12 +37,11 @@ use crate::source::advisory::Advisory;
 use crate::source::postgres::{
     Comment, SlotSession, SnapshotMode, SourceError, StateComments, StreamFacts,
 };
-use merge::merge;
+use import::latest;
 use topic::{Content, OpenRecords, Search, StateTopic};
 
-/// The time for which a start waits for the topic if it can go on without it.
 const PROMPT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same for a process that has yet to read it. Giving up makes a first start's snapshot repeat events.
+/// The first read needs new connections, and giving up makes a first start's snapshot repeat events.
 const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Who changes the state.
@@ -75,8 +73,6 @@ struct Shared {
     records: OpenRecords,
     /// The error of the last read of the topic.
     failure: Mutex<Option<TransactionSetupError>>,
-    /// Whether another process may have written to a former topic since that read.
-    is_topic_outdated: AtomicBool,
     /// Whether the last preflight has given up on the topic early.
     was_hurried: AtomicBool,
     /// Whether a preflight has found neither the publication nor the slot.
@@ -110,7 +106,6 @@ impl WalStore {
             content: Mutex::default(),
             records: Mutex::default(),
             failure: Mutex::default(),
-            is_topic_outdated: AtomicBool::new(false),
             was_hurried: AtomicBool::new(false),
             has_seen_new_database: AtomicBool::new(false),
         }))
@@ -172,17 +167,21 @@ impl WalStore {
             .fetch_or(is_new, Ordering::Relaxed);
 
         let is_hurried = !has_slot && !self.0.was_hurried.load(Ordering::Relaxed);
-        let limit = if self.has_tried_topic() {
-            PROMPT_TIMEOUT
-        } else {
-            FIRST_READ_TIMEOUT
-        };
-        let limit = is_hurried.then_some(limit);
+        let limit = is_hurried.then(|| self.patience());
         let state = self.refresh_within(database, limit).await?;
 
         let has_given_up = is_hurried && !state.is_known();
         self.0.was_hurried.store(has_given_up, Ordering::Relaxed);
         Ok(state)
+    }
+
+    /// Returns the time for which a start waits for the topic if it can go on without it.
+    fn patience(&self) -> Duration {
+        if self.has_tried_topic() {
+            PROMPT_TIMEOUT
+        } else {
+            FIRST_READ_TIMEOUT
+        }
     }
 
     async fn refresh_within(
@@ -196,7 +195,7 @@ impl WalStore {
             _ if self.depends_on_former_topic(&comments) => limit,
             _ if !self.may_have_left_topic(&comments) => return Ok(self.state(&comments, true)),
             _ if self.0.is_command => Some(FORMER_TIMEOUT),
-            _ => Some(PROMPT_TIMEOUT),
+            _ => Some(self.patience()),
         };
 
         let load = Box::pin(self.load_topic(database));
@@ -240,7 +239,7 @@ impl WalStore {
         }
 
         let (current, formers) = self.parts(comments, self.slot());
-        let stored = merge(&current, &formers);
+        let stored = latest(&current, &formers);
         let selection = selection_hash(config, &config.source.tables);
         let known = stored.gaps.known_tables();
         known.is_some_and(|known| known.has_other_selection(selection))
@@ -248,41 +247,29 @@ impl WalStore {
 
     /// Returns whether the topic has to be read as a former store.
     fn may_have_left_topic(&self, comments: &StateComments) -> bool {
-        if self.has_tried_topic() {
-            return self.has_state_in_topic();
-        }
-
         // A new state publication may replace a topic that the settings no longer name.
         let is_new = matches!(self.select(comments), Place::StatePublication(_))
             && !self.parts(comments, self.slot()).0.has_checkpoint();
-        self.has_named_topic() || self.0.has_topics && is_new
+        self.has_named_topic() || self.0.has_topics && is_new && !self.has_tried_topic()
     }
 
     fn has_tried_topic(&self) -> bool {
         self.0.content.lock().is_some() || self.0.failure.lock().is_some()
     }
 
-    pub(super) fn has_state_in_topic(&self) -> bool {
+    fn has_state_in_topic(&self) -> bool {
         let content = self.0.content.lock();
         content
             .as_ref()
             .is_some_and(|content| !content.text.is_empty())
     }
 
-    /// Returns whether the last read of the topic is outdated, or has failed although another may succeed.
+    /// Returns whether the last read of the topic has failed, although another may succeed.
     pub(super) fn is_topic_unread(&self) -> bool {
-        let has_failed = matches!(
+        matches!(
             *self.0.failure.lock(),
             Some(TransactionSetupError::Transient(_))
-        );
-        has_failed || self.0.is_topic_outdated.load(Ordering::Relaxed)
-    }
-
-    /// Makes another read of a former topic due, because the slot's last reader may have had another role.
-    pub(super) fn mark_former_topic_unread(&self) {
-        if self.has_named_topic() && !self.is_topic() {
-            self.0.is_topic_outdated.store(true, Ordering::Relaxed);
-        }
+        )
     }
 
     /// Reads the topic, and remembers its content or the brokers' error.
@@ -309,7 +296,6 @@ impl WalStore {
             result = async { topic.state_record()?.check_writable().await }.await;
         }
         *self.0.failure.lock() = result.err();
-        self.0.is_topic_outdated.store(false, Ordering::Relaxed);
         Ok(())
     }
 
@@ -373,7 +359,7 @@ impl WalStore {
     /// Unless the state `must_be_current`, the topic's last content stands in after a failed read.
     fn state(&self, comments: &StateComments, must_be_current: bool) -> State {
         let (current, formers) = self.parts(comments, self.slot());
-        let mut stored = merge(&current, &formers);
+        let mut stored = latest(&current, &formers);
         stored.forget_foreign_hold(&comments.system);
         if let Some(Comment {
             text: Some(text), ..

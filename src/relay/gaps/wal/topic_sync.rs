@@ -72,35 +72,25 @@ impl Gaps {
 
     fn is_sync_due(&self, elapsed: Duration) -> bool {
         let store = self.store();
-        let is_unread = store.is_topic_unread() || store.is_topic() && !store.can_store();
-        let is_busy = is_unread || self.has_open() && store.has_state_in_topic();
-        let has_waited = elapsed >= scale_check_interval(BUSY_INTERVAL);
         if !store.is_topic() {
-            return is_busy && has_waited;
+            return false;
         }
+        let is_busy = store.is_topic_unread() || !store.can_store() || self.has_open();
 
         let tracker = self.tracker();
         let has_write = tracker.due_interruption().is_some()
             || tracker.due_checkpoint(Occasion::Check).is_some();
         has_write && tracker.ledger.write_failure.is_none()
-            || is_busy && has_waited
+            || is_busy && elapsed >= scale_check_interval(BUSY_INTERVAL)
             || elapsed >= scale_check_interval(IDLE_INTERVAL)
     }
 
     async fn sync(&self) -> Result<(), SourceError> {
         let database = self.connect().await?;
-        let store = self.store();
-        store.load_topic(&*database).await?;
-        if store.is_topic_unread() {
+        self.store().load_topic(&*database).await?;
+        if self.store().is_topic_unread() {
             return Ok(());
         }
-
-        if store.is_topic() {
-            self.store_due(&*database, Occasion::Check).await?;
-        } else if store.has_state_in_topic() && self.tracker().is_streaming() {
-            // Every update moves the former topic's gaps, which the next start may be unable to read.
-            store.update(&*database, |_| ()).await?;
-        }
-        Ok(())
+        self.store_due(&*database, Occasion::Check).await
     }
 }

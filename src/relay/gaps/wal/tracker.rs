@@ -102,6 +102,8 @@ pub(super) struct Tracker {
     observed_at: Option<i64>,
     /// What this process saw when it began to read while its store was denied.
     unjudged_start: Option<Observation>,
+    /// Whether another role may have stored a later state in a topic that could not be read.
+    pub(super) may_be_stale: bool,
     anchor: KnownSlotPosition,
     /// Whether the anchor is the position of a recovery slot, from which no relay has resumed yet.
     pub(super) is_held: bool,

@@ -1,7 +1,7 @@
 //! Which slots are in use, and by which connectors (rules R8 and R17).
 
 use super::WalStore;
-use super::merge::merge;
+use super::import::latest;
 use crate::model::{Lsn, PublicationName};
 use crate::relay::gaps::wal::Stored;
 use crate::source::postgres::{
@@ -120,7 +120,7 @@ impl WalStore {
             .chain(topic.others.iter().flatten());
         for (name, owner) in texts.flat_map(|text| recorded_owners(text)) {
             let (current, mut formers) = self.parts(&comments, &name);
-            let publication = merge(&current, &formers).origin.publication;
+            let publication = latest(&current, &formers).origin.publication;
             let publication = publication
                 .and_then(|name| PublicationName::new(name).ok())
                 .unwrap_or_else(|| configured.clone());
@@ -133,7 +133,7 @@ impl WalStore {
             let others = replaced.filter(|slot| slot.publication != *configured);
             formers.extend(others.map(|slot| Stored::parse(Some(&slot.comment), &name)));
 
-            let stored = merge(&current, &formers);
+            let stored = latest(&current, &formers);
             slots.push(RecordedSlot {
                 comment: stored.write_into("", &name).into(),
                 owner: stored.owner.unwrap_or(owner),

@@ -474,7 +474,6 @@ mod tests {
         let stored = Stored::parse(Some(&state.state), &slot());
         assert!(stored.is_marked && stored.is_apart() && stored.has_checkpoint());
         assert!(stored.owner.is_some() && stored.record.is_some());
-        assert_eq!(stored.origin.taken.len(), 1);
         let (_, ledger) = state.state.split_once("outboxd gaps of claims: ").unwrap();
         assert_preserved(
             ledger.split_once("; ").unwrap().0,

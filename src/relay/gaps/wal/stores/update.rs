@@ -119,6 +119,9 @@ impl WalStore {
                 is_apart.then(|| self.0.config.source.publication.to_string());
         }
         let is_changed = stored != self.parts(comments, self.slot()).0;
+        if is_changed {
+            stored.count_change();
+        }
         (stored, is_changed)
     }
 }

@@ -187,7 +187,7 @@ impl Tracker {
             .filter(|_| !self.ledger.can_store());
         let is_tentative = match judgement.reason.suspicion()? {
             // This process has watched the other relay read the slot up to here.
-            SuspicionLevel::Tentative if is_takeover => return None,
+            SuspicionLevel::Tentative if is_takeover && !self.may_be_stale => return None,
             SuspicionLevel::Tentative => true,
             SuspicionLevel::Definite => skipped.is_some(),
         };
@@ -207,7 +207,7 @@ impl Tracker {
             moved_to: Some(slot.confirmed.offset()),
             was_read: judgement.was_read,
             is_tentative,
-            is_routine: judgement.is_routine,
+            is_routine: judgement.is_routine && !self.may_be_stale,
             skipped,
             routing: self.stored_routing(),
             ..Gap::default()
