@@ -36,10 +36,10 @@ pub(super) struct SetupArgs {
     /// pgoutput. Refuses if that would lose an event. If it is interrupted, run it again.
     #[arg(long, requires = "apply", conflicts_with = "take_over")]
     convert_slot: bool,
-    /// Replace a lost replication slot, so that delivery resumes from the position that outboxd has
-    /// held since. In a database that was built from a dump, also run the other steps. If it is
-    /// interrupted, run it again.
-    #[arg(long, requires = "apply", conflicts_with_all = ["take_over", "convert_slot"])]
+    /// Send the rows that a lost replication slot may have had, and replace it. Without --apply, only
+    /// count those rows. In a database that was built from a dump, send none, and also run the other
+    /// steps. If it is interrupted, run it again.
+    #[arg(long, conflicts_with_all = ["take_over", "convert_slot"])]
     resume: bool,
 }
 
@@ -57,7 +57,7 @@ impl SetupArgs {
             resumes: self.resume,
         };
         run_command(async {
-            if request.should_apply || Screen::stdout().is_none() {
+            if request.should_apply || request.resumes || Screen::stdout().is_none() {
                 driver::set_up(&config, &request, &Terminal).await?;
                 return Ok(Exit::Clean);
             }

@@ -93,6 +93,8 @@ pub(crate) struct WalSettings {
     pub(crate) cleanup_after: Option<Duration>,
     /// The rows that the initial snapshot sends (`outboxd.snapshot.filter`).
     pub(crate) snapshot_filter: Option<Predicate>,
+    /// Whether a lost slot may be repaired unasked (`outboxd.on.lost.slot`).
+    pub(crate) repairs_slot: bool,
 }
 
 /// The settings for reading MySQL's binlog.

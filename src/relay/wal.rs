@@ -17,8 +17,9 @@
 //!   brokers at another address.
 //! - `first_start` creates the publication and the slot. Until the slot exists, `holding_slot` keeps
 //!   the position, while `table_wait` waits for an outbox and `snapshot` sends its rows.
-//! - `stored_rows` reads the rows of a snapshot or a backfill without blocking the application.
-//! - `recovery_slot` holds a new position if the slot is lost, and `failover` protects copied slots.
+//! - `debt` selects the rows that the log lacks, and `stored_rows` sends them without blocking the application.
+//! - `recovery_slot` holds a new position if the slot is lost, and `repair` sends the rows before it.
+//! - `failover` protects copied slots.
 //! - `former_slots` and `former_publication` handle a changed `slot.name` or `publication.name`.
 //! - `unread_slot` recognises a slot that another tool has created for the connector.
 //! - `resumption` starts exactly-once delivery.
@@ -48,6 +49,7 @@ mod completion;
 mod conversion;
 mod coverage;
 mod cursor;
+mod debt;
 mod disconnect;
 mod due_start;
 mod events;
@@ -68,6 +70,7 @@ mod prepare;
 mod publication_start;
 mod recovery_slot;
 mod relations;
+mod repair;
 mod resumption;
 pub(super) mod row_order;
 mod shutdown_summary;
@@ -97,6 +100,7 @@ pub(super) use peek::peek_copy;
 pub(crate) use peek::{peek, peek_pending};
 pub(crate) use plan::{Conversion, Move, Outcome, Refusal, ResumeRefusal, Trial};
 pub(crate) use recovery_slot::{apply_move, record_resumption};
+pub(crate) use repair::SlotResumption;
 pub(crate) use situation::{OlderRows, Slot};
 pub(crate) use skip::skip;
 pub(crate) use skip_state::SkipChoice;

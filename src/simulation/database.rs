@@ -72,13 +72,16 @@ pub(super) trait Database {
         false
     }
 
+    /// Drops the slot, or promotes a standby that has all the WAL but not the slot.
+    fn lose_slot(&self, _is_failover: bool) {}
+
     /// Returns whether the slot was lost, and has not been replaced completely.
     fn is_slot_lost(&self) -> bool {
         false
     }
 
     /// Responds to a lost slot, with the printed command or with SQL. Returns whether that worked.
-    async fn replace_slot(&self, _launch: Launch<'_>) -> bool {
+    async fn replace_slot(&self, _launch: Launch<'_>, _is_by_hand: bool) -> bool {
         false
     }
 

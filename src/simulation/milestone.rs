@@ -22,6 +22,10 @@ milestones! {
     SnapshotWithRows,
     RepeatedSnapshot,
     RecoverySlot,
+    /// A failover has taken the recovery slot too.
+    LostRecoverySlot,
+    /// The rows of a lost slot have been sent.
+    RepairedSlot,
     /// An operator has created a slot that lacks the events of the recovery slot.
     SlotCreatedByHand,
     /// A running connector has published a new outbox.

@@ -160,8 +160,17 @@ impl Scenario {
     async fn replace_reported_slot(&self) {
         let mut failures = self.replicas.iter().filter_map(Replica::failure);
         if self.database.is_slot_lost() && failures.any(|message| message.contains("--resume")) {
-            self.run_skip(async |launch| self.database.replace_slot(launch).await)
+            let is_by_hand = fastrand::bool();
+            self.run_skip(async |launch| self.database.replace_slot(launch, is_by_hand).await)
                 .await;
+        }
+    }
+
+    /// Runs `outboxd setup --apply --resume` until it succeeds.
+    pub(super) async fn resume_slot(&self) {
+        let resume = async |launch: Launch<'_>| self.database.replace_slot(launch, false).await;
+        while !self.run_skip(resume).await {
+            sleep(millis(100..=200)).await;
         }
     }
 

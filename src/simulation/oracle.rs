@@ -189,6 +189,7 @@ struct Event {
     is_cleaned: bool,
     /// Whether a stored gap covers it, a user has given it up, or the database itself has lost it.
     is_excused: bool,
+    is_skipped: bool,
     /// Whether the position passed it while its table was not listed. It then needs a gap instead.
     was_confirmed_unlisted: bool,
     may_be_passed: bool,
@@ -241,6 +242,7 @@ impl Oracle {
             has_record: false,
             is_cleaned: false,
             is_excused: false,
+            is_skipped: false,
             was_confirmed_unlisted: false,
             may_be_passed: is_poison && (has_dead_letters || passes_refused),
             deliveries: 0,
@@ -302,6 +304,7 @@ impl Oracle {
     /// Records that an operator skips the events with this one's ID, which a tombstone shares.
     pub(super) fn on_skipped(&mut self, number: EventNumber) {
         self.excuse(number);
+        self.events[number].is_skipped = true;
         if self.row(number).form == EventForm::OldRow {
             self.excuse(number + 1);
         }
@@ -426,6 +429,15 @@ impl Oracle {
         event.was_confirmed_unlisted |= !is_listed;
 
         if !event.was_confirmed_unlisted && self.is_owed(number) {
+            return Err(Violation::ConfirmedEarly(number));
+        }
+        Ok(())
+    }
+
+    /// Judges that a repair claims to have sent an event's row.
+    pub(super) fn on_repaired(&self, number: EventNumber) -> Verdict {
+        let event = &self.events[number];
+        if event.is_owed && !event.is_skipped && self.is_listed(event.row.table) {
             return Err(Violation::ConfirmedEarly(number));
         }
         Ok(())

@@ -17,6 +17,7 @@ mod pacing;
 mod poison;
 mod progress;
 mod renames;
+mod repairs;
 mod replacement;
 mod restarts;
 mod restores;

@@ -44,6 +44,10 @@ pub(super) fn resolve(
             let mapping = mapping::options(reader, database, polling.iter().flatten().next());
             let cleanup_after = cleanup::retention(reader);
             let snapshot_filter = mapping::snapshot_filter(reader, database);
+            let repairs_slot = reader.choice(
+                "outboxd.on.lost.slot",
+                &[("repair", Ok(true)), ("wait", Ok(false))],
+            );
             let options = source::options(reader, has_messages)?;
             Connector::Postgres(ConnectorSettings {
                 source: Mapped { options, mapping },
@@ -51,6 +55,7 @@ pub(super) fn resolve(
                 capture: WalSettings {
                     cleanup_after: cleanup_after?,
                     snapshot_filter,
+                    repairs_slot: repairs_slot?,
                 },
                 common: (),
             })

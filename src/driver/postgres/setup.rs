@@ -196,7 +196,8 @@ impl Setup<'_> {
         let is_copy = is_copy.map_err(CommandError::failed)?;
 
         // A dump has no roles, and often no privileges. The slot comes last, so that a failure can be retried.
-        if is_copy {
+        let should_apply = self.request.should_apply;
+        if is_copy && should_apply {
             let steps = Box::pin(self.plan_for_slot(&database)).await;
             let steps = steps.map_err(CommandError::failed)?;
             self.apply_steps(&database, steps).await?;
@@ -204,7 +205,15 @@ impl Setup<'_> {
                 .await
                 .map_err(CommandError::failed)?;
         }
-        resume::resume(&database, &options, &current, is_copy, self.output).await
+        let resume = resume::Resume {
+            database: &database,
+            options: &options,
+            survey: &current,
+            is_copy,
+            should_apply,
+            output: self.output,
+        };
+        Box::pin(resume.run()).await
     }
 
     pub(super) async fn convert_slot(&self) -> Result<(), CommandError> {

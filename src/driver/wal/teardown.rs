@@ -1,6 +1,6 @@
 //! The inventory of a connector that reads the WAL.
 //!
-//! The slot goes first. The server refuses that if an instance has just started, and until the state is
+//! The connector is first stored as retired, and then its slot goes. The server refuses that if an instance has just started, and until the state is
 //! gone too, a start reports the slot as lost. The state is also the proof of whose the slot is, so it
 //! stays as long as the slot does.
 
@@ -98,7 +98,14 @@ impl WalSurvey<'_> {
                 offset,
             });
             keeps_slot |= decision != Decision::Remove;
-            add_slot(&sessions, slot, facts, decision, &mut self.inventory);
+            add_slot(
+                &sessions,
+                &self.store,
+                slot,
+                facts,
+                decision,
+                &mut self.inventory,
+            );
         }
         let former_slots = self.add_former_slots(&publications, continued, &retired);
         let keeps_former_slot = Box::pin(former_slots).await?;

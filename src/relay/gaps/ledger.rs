@@ -16,9 +16,9 @@ mod signatures;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use coverage::{KnownTables, OutboxOrigin};
-pub(crate) use gap::{AuditResult, Backfill, BackfillState, Gap, GapBoundary, GapKind, GapScope};
+pub(crate) use gap::{AuditResult, Backfill, DebtState, Gap, GapBoundary, GapKind, GapScope};
 pub(crate) use owed_rows::OwedRows;
-pub(crate) use signatures::{MIXED_ROUTING, routing_hash, selection_hash};
+pub(crate) use signatures::{MIXED_ROUTING, address_hash, routing_hash, selection_hash};
 
 use crate::config::Settings;
 use crate::model::{GapView, RowChecksum, TableName, Xid};

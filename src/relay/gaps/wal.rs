@@ -49,7 +49,7 @@ use crate::config::PostgresSettings;
 use crate::model::{Begin, Cause, Lsn, Xid, short_digest};
 use crate::ops::ConnectorStatus;
 use crate::relay::event::ids::IdHash;
-use crate::relay::gaps::ledger::{Skipped, routing_hash, selection_hash};
+use crate::relay::gaps::ledger::{Skipped, address_hash, routing_hash, selection_hash};
 use crate::source::postgres::{SlotServer, SlotSession, SnapshotMode, SourceError, SourceOptions};
 use tracker::{Occasion, Tracker, TrackerSettings};
 
@@ -103,6 +103,7 @@ impl Gaps {
             writer: fastrand::u32(..),
             role: u32::from_be_bytes(short_digest(&config.source.user)),
             destination: foldhash::quality::FixedState::default().hash_one(destination) as u32,
+            address: address_hash(config),
             routing: routing_hash(config, &config.source.tables),
             selection: selection_hash(config, &config.source.tables),
             wants_earlier_rows: config.source.snapshot != SnapshotMode::NoData,
@@ -127,6 +128,10 @@ impl Gaps {
 
     pub(in crate::relay) fn store(&self) -> &WalStore {
         &self.0.store
+    }
+
+    pub(in crate::relay) fn status(&self) -> &ConnectorStatus {
+        &self.0.status
     }
 
     fn source(&self) -> &SourceOptions {

@@ -4,24 +4,27 @@
 //! acknowledged, every stream starts by sending them. `gaps::resolve` then checks whether any row had
 //! been deleted.
 
-mod rows;
-
 use std::collections::HashSet;
 
+use super::debt::GapDebt;
 use super::findings::NewOutboxes;
 use super::live_stream::LiveStream;
-use super::stored_rows::SpaceLimit;
+use super::stored_rows::{ReaderWatch, SpaceLimit, StoredRows};
 use crate::clock;
 use crate::config::PostgresSettings;
-use crate::model::{ErrorChain, Lsn, RelationId, TableName, list_names};
+use crate::model::{ErrorChain, Lsn, RelationId, TableName, Xid, list_names};
 use crate::ops::ConnectorStatus;
-use crate::relay::delivery::{Delivery, DeliveryHealth};
+use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth, Producer};
 use crate::relay::error::Failure;
-use crate::relay::gaps::ledger::{Backfill, BackfillState, Gap, KnownTables};
+use crate::relay::event::scan::{ScanActivity, SnapshotSender};
+use crate::relay::event::translation;
+use crate::relay::gaps::ledger::{Backfill, DebtState, Gap};
 use crate::relay::gaps::wal::{Gaps, Stored};
 use crate::relay::stop::Stop;
-use crate::source::postgres::{Server, SlotReader, SlotSession, SourceError, StreamFacts};
-use crate::source::table::OutboxFacts;
+use crate::source::postgres::{
+    Server, SlotReader, SlotSession, SnapshotMode, SourceError, StreamFacts,
+};
+use crate::source::table::{OutboxFacts, RowCondition};
 
 /// The maximum number of tables that one transaction locks.
 const MAX_BATCH: usize = 200;
@@ -94,13 +97,12 @@ impl Backfiller<'_> {
                 return Ok(());
             }
         };
-        stored.gaps.recall_skips(self.status);
         let known = stored.gaps.known_tables().cloned().unwrap_or_default();
         let gaps = stored.gaps.open.iter();
         for gap in gaps.filter(|gap| gap.awaits_backfill()) {
             // The original snapshot is gone, so rows that are also in the stream become duplicates.
             let reader = self.connect().await?.begin_reading(None).await?;
-            self.complete(gap, &stream, &known, reader, health).await?;
+            self.complete(gap, &stream, &stored, reader, health).await?;
         }
         let new_outboxes = NewOutboxes::find(&stream, &stored, self.config);
         let is_recreated =
@@ -121,7 +123,7 @@ impl Backfiller<'_> {
                 since: known.since.clone(),
                 ..Gap::default()
             };
-            Box::pin(self.publish(batch, gap, &stream, &known, health)).await?;
+            Box::pin(self.publish(batch, gap, &stream, &stored, health)).await?;
         }
         Ok(())
     }
@@ -145,7 +147,7 @@ impl Backfiller<'_> {
         batch: &[&OutboxFacts],
         gap: Gap,
         stream: &StreamFacts,
-        known: &KnownTables,
+        stored: &Stored,
         health: &mut DeliveryHealth<'_>,
     ) -> Result<(), Failure> {
         let (uncommitted, reason) = match self.begin(batch, gap).await {
@@ -180,7 +182,7 @@ impl Backfiller<'_> {
             self.config.source.publication
         );
         match gap.awaits_backfill() {
-            true => self.complete(&gap, stream, known, reader, health).await,
+            true => self.complete(&gap, stream, stored, reader, health).await,
             false => Ok(()),
         }
     }
@@ -218,8 +220,8 @@ impl Backfiller<'_> {
             backfill: Some(Backfill {
                 xid: addition.xid.0,
                 state: match tables.is_empty() {
-                    true => BackfillState::Sent,
-                    false => BackfillState::Pending,
+                    true => DebtState::Sent,
+                    false => DebtState::Pending,
                 },
             }),
             tables,
@@ -242,23 +244,22 @@ impl Backfiller<'_> {
         &self,
         gap: &Gap,
         stream: &StreamFacts,
-        known: &KnownTables,
+        stored: &Stored,
         reader: Box<dyn SlotReader>,
         health: &mut DeliveryHealth<'_>,
     ) -> Result<(), Failure> {
         let names = list_names(&gap.tables);
         let position = stream.slot.as_ref().and_then(|slot| slot.server_lsn);
         self.gaps.on_backfill(position.unwrap_or_default());
-        let state = match Box::pin(self.send_rows(gap, stream, known, reader, health)).await {
-            Ok(rows::BackfillOutcome { rows, is_complete }) => {
-                tracing::info!(
-                    "Rows sent that were written to {names} before it was published: {rows}."
-                );
-                match is_complete {
-                    true => BackfillState::Sent,
-                    false => BackfillState::Failed,
-                }
-            }
+        let debt = GapDebt {
+            gaps: self.gaps,
+            gap,
+            stream,
+            stored,
+            reader: &*reader,
+        };
+        let state = match Box::pin(self.send_rows(&debt, health)).await {
+            Ok(state) => state,
             Err(error @ (Failure::Sink(_) | Failure::Event(_))) => return Err(error),
             Err(error) if error.class().is_transient() => return Err(error),
             Err(error) => {
@@ -268,19 +269,84 @@ impl Backfiller<'_> {
                     ErrorChain(&error),
                     gap.id
                 );
-                BackfillState::Failed
+                DebtState::Failed
             }
         };
+        drop(reader);
+
         let finish = |stored: &mut Stored| {
             for open in stored.gaps.open.iter_mut().filter(|open| open.id == gap.id) {
                 open.backfill = open.backfill.map(|backfill| Backfill { state, ..backfill });
-                open.is_tentative = state == BackfillState::Sent;
+                open.is_tentative = state == DebtState::Sent;
                 open.is_routine &= open.is_tentative;
             }
         };
         let database = self.connect().await?;
         self.gaps.store().update(&*database, finish).await?;
         Ok(())
+    }
+
+    /// Sends the rows with a producer of their own, and waits until they are acknowledged.
+    async fn send_rows(
+        &self,
+        debt: &GapDebt<'_>,
+        health: &mut DeliveryHealth<'_>,
+    ) -> Result<DebtState, Failure> {
+        let (config, status, gap) = (self.config, self.status, debt.gap);
+        let omits_older_rows = config.source.snapshot == SnapshotMode::NoData;
+        let first = gap.since.xid.filter(|_| omits_older_rows).map(Xid);
+
+        let (mut outboxes, mut has_copies) = (Vec::new(), false);
+        let tables = debt.stream.tables.iter();
+        for outbox in tables.filter(|outbox| gap.covers(&outbox.table.name)) {
+            if let Some(first) = first {
+                debt.report_older_rows(outbox, first).await?;
+            }
+            let period = Vec::from_iter(first.map(RowCondition::SinceTransaction));
+            let (rows, may_have_copies) = debt.select(outbox, period).await?;
+            outboxes.push(rows);
+            has_copies |= may_have_copies;
+        }
+        let is_complete = outboxes.len() == gap.tables.len() && !has_copies;
+
+        let observer = self.connect().await?;
+        let mut translator = translation::translator(config, self.run_id)?;
+        let rows = StoredRows::open(config, debt.reader, outboxes, self.space_limit).await?;
+        let watch = ReaderWatch {
+            observer: &*observer,
+            claimant: None,
+            servers: self.gaps.servers(),
+            source: &config.source,
+        };
+
+        let mut producer = Producer::new(&config.sink);
+        let sender = SnapshotSender {
+            config,
+            delivery: producer.open(&config.delivery, status).await?,
+            translator: &mut translator,
+            waiter: BrokerWait {
+                health,
+                stop: self.stop,
+                status,
+            },
+            position: debt.stream.slot.as_ref().and_then(|slot| slot.server_lsn),
+            initial: None,
+        };
+        let activity = ScanActivity::default();
+        let outcome = rows.send(sender, watch, &activity).await;
+        producer.close().await;
+        outcome?;
+
+        tracing::info!(
+            "Rows sent that were written to {} before it was published: {}.",
+            list_names(&gap.tables),
+            activity.rows_sent()
+        );
+        Ok(if is_complete {
+            DebtState::Sent
+        } else {
+            DebtState::Failed
+        })
     }
 
     /// Records that these tables are still unpublished. The next check tries again.

@@ -1,6 +1,6 @@
 //! What a first start that is due or unfinished will deliver, for the commands that list pending events.
 
-use super::snapshot::selection::own_conditions;
+use super::debt::own_conditions;
 use super::survey::Survey;
 use crate::config::PostgresSettings;
 use crate::model::Xid;

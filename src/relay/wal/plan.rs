@@ -8,6 +8,7 @@
 //! A connector begins without slots. Its [first start](Outcome::FirstStart) keeps a position in the holding
 //! slot, sends the existing rows, and then creates the configured slot, which it [streams](Outcome::Stream).
 //! If that slot is lost, it [holds](Move::Hold) a new position in the recovery slot, stores the gap, and
+//! [sends its rows](Outcome::Repair). Unless the loss was clearly an accident, it
 //! [refuses](Refusal::LostSlot) to go on until an operator [resumes](Situation::resumption). A slot that
 //! Debezium has created may first need a [conversion](Situation::conversion_step), and one that nobody
 //! has read still [gets its snapshot](Situation::owes_snapshot).
@@ -16,6 +17,7 @@
 //! the next plan continues. No write drops the only copy of a position, unless a gap covers it.
 
 use super::situation::{Fitness, OlderRows, Predecessor, Reader, Situation, Slot, Slots};
+use crate::relay::gaps::ledger::DebtState;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
@@ -46,6 +48,8 @@ pub(crate) enum Outcome {
     HoldUntilStoreAnswers,
     AwaitTable,
     FirstStart,
+    /// Sends the rows that a lost slot may have had, before the stream resumes from the recovery slot.
+    Repair,
     StandBy,
     Stream,
 }
@@ -267,7 +271,9 @@ impl Situation {
     }
 
     fn outcome(&self) -> Outcome {
-        if self.awaits_resumption() {
+        if self.is_repair_due() {
+            Outcome::Repair
+        } else if self.awaits_resumption() {
             Outcome::Refuse(Refusal::LostSlot)
         } else if let Some(refusal) = self.obstacle() {
             Outcome::Refuse(refusal)
@@ -384,6 +390,8 @@ impl Situation {
             (Slot::Missing | Slot::Lost, Slot::At(_)) => {
                 if self.starts_again() && self.obstacle().is_none() {
                     &[Step::StoreLoss, Step::Move(Move::RecoveryToHolding)]
+                } else if self.repair() == Some(DebtState::Sent) {
+                    &[Step::Move(Move::ResumeFromRecovery)]
                 } else {
                     &[Step::StoreLoss]
                 }
@@ -402,12 +410,30 @@ impl Situation {
                 }
             }
             (Slot::At(_), _) if self.reader != Reader::None => &[],
+            (Slot::At(_), _) if self.is_repair_due() => &[],
             (Slot::At(_), recovery) if self.can_return_to(recovery) => {
                 &[Step::StoreLoss, Step::Move(Move::ResumeFromRecovery)]
             }
             (Slot::At(_), recovery) if recovery.is_earlier_than(slot) => &[],
             (Slot::At(_), _) => &[Step::Move(Move::DropRecovery)],
         }
+    }
+
+    /// Returns how far the repair has come that ends at the recovery slot's position.
+    fn repair(&self) -> Option<DebtState> {
+        let is_for_slot = self.history.position.map(Slot::At) == Some(self.slots.recovery);
+        self.history.repair.filter(|_| is_for_slot)
+    }
+
+    /// Returns whether a lost slot's rows are to be sent now. A cluster manager may have created that slot
+    /// again in the meantime.
+    pub(crate) fn is_repair_due(&self) -> bool {
+        let is_unread = self.slots.configured.is_gone()
+            || self.reader == Reader::None && self.can_return_to(self.slots.recovery);
+        self.repair() == Some(DebtState::Pending)
+            && is_unread
+            && !self.starts_again()
+            && self.obstacle().is_none()
     }
 
     /// Returns whether the configured slot lacks events of this one, and has had no reader since. Going
@@ -452,6 +478,13 @@ impl Situation {
             || is_recovering && !self.slots.configured.exists() && !self.starts_again()
     }
 
+    /// Returns whether a connector that is paused, and so takes no step, has to create a recovery slot.
+    pub(crate) fn is_hold_due(&self) -> bool {
+        let is_lost = self.is_slot_lost() || self.starts_again() && self.record.was_in_use;
+        let is_held = self.slots.recovery.exists() || self.slots.holding.exists();
+        is_lost && !is_held && !self.belongs_to_another && !self.is_converting() && self.may_hold()
+    }
+
     /// Returns whether events would be lost before the slot can be replaced.
     fn must_wait(&self) -> bool {
         if self.starts_again() {
@@ -463,9 +496,10 @@ impl Situation {
 
     /// Returns whether a slot that nobody has asked for is justified, although it retains WAL.
     fn may_hold(&self) -> bool {
-        let is_torn_down = !self.has_publication || self.drops_slot_on_stop;
+        let is_torn_down =
+            !self.has_publication || self.drops_slot_on_stop || self.record.is_retired;
         // Whoever has dropped the first recovery slot may be saving the disk.
-        if is_torn_down || self.history.was_held {
+        if is_torn_down || self.history.was_held && !self.history.was_promoted {
             return false;
         }
 

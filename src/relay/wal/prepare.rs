@@ -19,6 +19,7 @@ use crate::model::finding::Finding;
 use crate::model::{Cause, Lsn, Problem};
 use crate::ops;
 use crate::relay::error::{Failure, PreflightError};
+use crate::relay::gaps::ledger::DebtState;
 use crate::relay::gaps::wal::{Gaps, Stored};
 use crate::source::postgres::{Facts, Server, SlotFacts, SlotSession, SourceError};
 use crate::source::table::OutboxFacts;
@@ -44,10 +45,17 @@ pub(crate) struct PreparedStream {
     pub(crate) update_evidence: UpdateEvidence,
     /// The state that was stored at the inspection.
     pub(crate) stored: Stored,
-    /// Existing rows that must be sent first. If set, the slot may not exist yet.
-    pub(crate) pending_snapshot: Option<PendingSnapshot>,
+    /// If set, the slot may not exist yet.
+    pub(crate) due_rows: Option<DueRows>,
     /// The findings, whose warnings have already been logged.
     pub(crate) findings: Vec<Finding>,
+}
+
+/// Stored rows that must be sent before the stream.
+pub(crate) enum DueRows {
+    Snapshot(PendingSnapshot),
+    /// Those of a lost slot. The session has claimed it.
+    Repair(Box<dyn SlotSession>),
 }
 
 /// The checks and the setup that precede a stream, with the connector's state that they use.
@@ -96,7 +104,7 @@ impl WalPreflight<'_, '_> {
         let mut has_waited_for_slot = false;
         let mut is_takeover = false;
         let mut needs_claim = false;
-        let (survey, findings, pending_snapshot) = loop {
+        let (survey, findings, due_rows) = loop {
             let (survey, outcome, warnings) =
                 Box::pin(self.follow_plan(&*database, needs_claim)).await?;
             let findings = self.report(&survey, outcome, warnings, has_waited_for_slot)?;
@@ -130,7 +138,10 @@ impl WalPreflight<'_, '_> {
                     }
                 }
                 // The slot exists. Another replica may have sent its snapshot by the time of the claim.
-                Outcome::FirstStart if !survey.situation.has_claim => needs_claim = true,
+                Outcome::FirstStart | Outcome::Repair if !survey.situation.has_claim => {
+                    needs_claim = true;
+                }
+                Outcome::Repair => break (survey, findings, Some(DueRows::Repair(database))),
                 Outcome::FirstStart => {
                     let pending = self.first_start.run(database, &survey).await?;
                     if pending.is_none() {
@@ -138,7 +149,7 @@ impl WalPreflight<'_, '_> {
                         let database = gaps.servers().connect(options, Some(&server)).await?;
                         self.start_gap_detection(&*database, is_takeover).await?;
                     }
-                    break (survey, findings, pending);
+                    break (survey, findings, pending.map(DueRows::Snapshot));
                 }
                 Outcome::Stream => {
                     self.take_over_slot(&*database, &survey).await?;
@@ -163,7 +174,7 @@ impl WalPreflight<'_, '_> {
             current_columns,
             update_evidence,
             stored,
-            pending_snapshot,
+            due_rows,
             findings,
         })
     }
@@ -181,8 +192,8 @@ impl WalPreflight<'_, '_> {
             let situation = survey.situation;
             let step = situation.next_step(&taken);
             if let Step::End(outcome) = step {
-                let is_settled =
-                    situation.slots.configured.has_position() && outcome != Outcome::FirstStart;
+                let is_settled = situation.slots.configured.has_position()
+                    && !matches!(outcome, Outcome::FirstStart | Outcome::Repair);
                 if situation.has_claim && is_settled {
                     database.release_claim().await?;
                 }
@@ -303,6 +314,17 @@ impl WalPreflight<'_, '_> {
             Step::StoreLoss => {
                 gaps.on_position_held(database, &source.slot.recovery())
                     .await?;
+
+                let situation = &mut survey.situation;
+                situation.history = read_history(database, gaps, situation.slots).await?;
+
+                // A repair begins only once its verdict is stored, which is no reason to call a person.
+                let is_pending =
+                    gaps.held_loss().and_then(|gap| gap.repair) == Some(DebtState::Pending);
+                if is_pending && gaps.has_unstored() {
+                    let reason = format!("the repair could not be stored in {} yet", store.place());
+                    return Err(Failure::NotYet(reason));
+                }
             }
             Step::Move(Move::DropLostCopy) => {
                 apply_move(database, source, Move::DropLostCopy).await?
@@ -317,7 +339,7 @@ impl WalPreflight<'_, '_> {
                 apply_move(database, &source, change).await?;
                 if change == Move::ResumeFromRecovery {
                     tracing::info!(
-                        "Moved replication slot {} back to the position that slot {} has held.",
+                        "Replication slot {} now begins at the position that slot {} has held.",
                         source.slot,
                         source.slot.recovery()
                     );
@@ -462,10 +484,8 @@ async fn inspect_and_claim(
             .slot_facts(&options.slot.holding())
             .await?
             .is_some();
-        let is_recovering = database
-            .slot_facts(&options.slot.recovery())
-            .await?
-            .is_some();
+        let recovery_slot = database.slot_facts(&options.slot.recovery()).await?;
+        let is_recovering = recovery_slot.is_some();
         let facts = database.inspect(options, &report_wait).await?;
 
         let may_be_starting = is_held || needs_claim || facts.stream.slot.is_none();
@@ -475,10 +495,15 @@ async fn inspect_and_claim(
             return Ok((facts, false));
         }
 
+        // Whoever has the claim may be sending rows, which can take long.
+        let may_be_sending = match recovery_slot {
+            Some(slot) => slot.has_position(),
+            None => may_be_starting,
+        };
         match database.claim_slot(&options.slot).await {
             // The previous holder of the claim may have created everything.
             Ok(()) => return Ok((database.facts(options).await?, true)),
-            Err(SourceError::NotYet(reason)) if may_be_starting && !is_recovering => {
+            Err(SourceError::NotYet(reason)) if may_be_sending => {
                 if last_claimant.is_some()
                     && database.slot_claimant(&options.slot).await? == last_claimant
                 {

@@ -10,6 +10,7 @@ use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use super::failover::apply_failover;
+use super::findings::SlotUse;
 use super::plan::{Move, Role, Write};
 use super::situation::{History, Slots};
 use super::survey::Survey;
@@ -62,6 +63,7 @@ pub(super) async fn read_history(
     let mut history = History {
         position: gaps.slot_position(),
         was_held: gaps.has_held_position(),
+        repair: gaps.repair_state(),
         ..History::default()
     };
 
@@ -69,6 +71,9 @@ pub(super) async fn read_history(
         // A store that is unavailable or denied cannot name the system, and must not delay the position.
         let state = gaps.store().read(database).await?;
         history.may_be_same_system = !state.is_known() || gaps.has_read_system(database).await?;
+        if history.was_held && !slots.recovery.exists() && state.is_known() {
+            history.was_promoted = gaps.was_promoted(database, &state).await?;
+        }
     } else if slots.holding.exists() || slots.recovery.exists() {
         let now = database.observe(&gaps.store().config().source, &[]).await?;
         history.has_read_statistics = now.reads.transactions > 0;
@@ -76,18 +81,15 @@ pub(super) async fn read_history(
     Ok(history)
 }
 
-/// Records the loss before `setup --resume` makes these moves. Returns a warning if that is not possible.
+/// Records the loss before `setup --resume` replaces the slot. Returns a warning if that is not possible.
 /// Delivery waits and the loss may grow until the slot exists, so the store must not hold that up.
 pub(crate) async fn record_resumption(
     database: &dyn SlotSession,
     survey: &Survey,
-    moves: &[Move],
 ) -> Option<Finding> {
-    let held = match moves.first()? {
-        Move::ResumeFromRecovery => survey.related.recovery_slot.as_ref()?.confirmed_flush_lsn,
-        Move::ResumeAtEnd => None,
-        _ => return None,
-    };
+    let recovery = survey.config().source.slot.recovery();
+    let held = database.slot_facts(&recovery).await.ok().flatten();
+    let held = held.and_then(|slot| slot.confirmed_flush_lsn);
 
     let reason = match survey.state.failure() {
         Some(reason) => reason.to_owned(),
@@ -164,4 +166,30 @@ pub(super) async fn hold_position(
             advice("fix the cause; each attempt to start tries again"),
         ))),
     }
+}
+
+/// Holds a position in place of a lost slot if a start would, because a paused connector runs none.
+pub(super) async fn hold_while_paused(gaps: &Gaps) -> Result<(), SourceError> {
+    let store = gaps.store();
+    let source = &store.config().source;
+    let session = gaps.servers().connect(source, None).await?;
+    let database = &*session;
+
+    // Only the current state shows a teardown.
+    let is_due = async || {
+        let facts = database.facts(source).await?;
+        let state = store.refresh_for_start(database, &facts.stream).await?;
+        let survey = Survey::read(database, store, facts, state, SlotUse::Unknown);
+        let mut situation = Box::pin(survey).await?.situation;
+        situation.history = read_history(database, gaps, situation.slots).await?;
+        Ok::<_, SourceError>(situation.is_hold_due())
+    };
+
+    // Whoever else has the claim is dealing with the slot.
+    if is_due().await? && database.claim_slot(&source.slot).await.is_ok() && is_due().await? {
+        apply_move(database, source, Move::Hold).await?;
+        gaps.on_position_held(database, &source.slot.recovery())
+            .await?;
+    }
+    Ok(())
 }

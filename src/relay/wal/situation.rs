@@ -1,6 +1,7 @@
 //! The facts on which a connector's [plan](super::plan) depends.
 
 use crate::model::Lsn;
+use crate::relay::gaps::ledger::DebtState;
 use crate::source::postgres::SlotFacts;
 
 /// A connector's slots, stored state and surroundings at one moment.
@@ -46,7 +47,7 @@ pub(crate) struct Slots {
     pub(crate) configured: Slot,
     /// Keeps the first position until the configured slot may exist.
     pub(crate) holding: Slot,
-    /// Keeps a new position from the loss of the configured slot until an operator resumes.
+    /// Keeps a new position from the loss of the configured slot until delivery resumes.
     pub(crate) recovery: Slot,
     /// Keeps the position while the configured slot is converted to pgoutput.
     pub(crate) conversion_copy: Slot,
@@ -94,6 +95,8 @@ pub(crate) struct Record {
     pub(crate) is_marked: bool,
     pub(crate) has_position: bool,
     pub(crate) has_unfinished_start: bool,
+    /// Whether a teardown has begun.
+    pub(crate) is_retired: bool,
     /// Whether a holding slot can only have been created while the store was unavailable.
     pub(crate) is_holding_provisional: bool,
     /// Whether the state describes other tables of the same names, as in a database from a dump.
@@ -107,6 +110,10 @@ pub(crate) struct History {
     pub(crate) position: Option<Lsn>,
     /// Whether a recovery slot was created since a relay last read the configured one.
     pub(crate) was_held: bool,
+    /// Whether the server has been promoted since that slot was created.
+    pub(crate) was_promoted: bool,
+    /// How far the repair of the loss before `position` has come, unless that is left to a person.
+    pub(crate) repair: Option<DebtState>,
     /// Whether a relay has read the slot on this database system, or the store cannot tell.
     pub(crate) may_be_same_system: bool,
     /// Whether the server's statistics show a reader of the configured slot.

@@ -1,10 +1,10 @@
 //! The initial snapshot, which sends the rows that predate the slot.
 
 mod deletions;
-pub(super) mod selection;
 
 use futures_util::future::try_join;
 
+use super::debt::{select_rows, sort_outboxes};
 use super::first_start::{FirstStart, PendingSnapshot};
 use super::prepare::PreparedStream;
 use super::stored_rows::{ReaderWatch, SpaceLimit, StoredRows};
@@ -20,7 +20,6 @@ use crate::relay::stop::Stop;
 use crate::source::postgres::{SlotReader, SlotServer, SlotSession, SourceError, StreamFacts};
 use crate::source::table::OutboxFacts;
 use crate::translate::EventTranslator;
-use selection::{select_rows, sort_outboxes};
 
 /// The initial snapshot, which sends existing rows as if they had just been inserted
 /// (`snapshot.mode=initial`). The slot is created only after every row is acknowledged, so the next

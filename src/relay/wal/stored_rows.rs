@@ -1,4 +1,4 @@
-//! Reads and sends the rows of a snapshot or a backfill, in order, without making the application wait
+//! Reads and sends the rows of a [debt](super::debt), in order, without making the application wait
 //! for a broker or a person (rule R11).
 //!
 //! - `method` decides whether the server sorts and holds a copy of the rows.
@@ -20,7 +20,7 @@ use crate::relay::error::Failure;
 use crate::relay::event::scan::{RowScan, ScanActivity, SnapshotSender};
 use crate::source::advisory::Advisory;
 use crate::source::postgres::{SlotReader, SourceError};
-use crate::source::table::{OutboxFacts, RowSelection, Table};
+use crate::source::table::{OutboxFacts, RowCondition, RowSelection, Table};
 
 /// The rows to send from one outbox.
 pub(super) struct OutboxRows<'o> {
@@ -30,6 +30,12 @@ pub(super) struct OutboxRows<'o> {
 }
 
 impl OutboxRows<'_> {
+    /// Returns whether only recent transactions are selected, whose rows may be a small part of the table.
+    fn is_period(&self) -> bool {
+        let mut conditions = self.selection.conditions.iter();
+        conditions.any(|condition| matches!(condition, RowCondition::SinceTransaction(_)))
+    }
+
     /// Returns whether consumers learn of a row's deletion, so that they need not have seen the row.
     pub(super) fn are_deletes_sent(&self, config: &PostgresSettings) -> bool {
         let tables = &config.source.tables;
@@ -64,7 +70,13 @@ impl<'r> StoredRows<'r> {
     ) -> Result<Self, Failure> {
         let session = reader.session();
         let ids = Vec::from_iter(outboxes.iter().map(|rows| rows.outbox.table.id));
-        let size = session.stored_size(&ids).await?;
+        let mut size = session.stored_size(&ids).await?;
+        if limit.is_exceeded_only_by_bytes(size) && outboxes.iter().all(OutboxRows::is_period) {
+            size.bytes = 0;
+            for rows in &outboxes {
+                size.bytes += reader.measure(&rows.table, &rows.selection).await?;
+            }
+        }
         let method = limit.choose(size);
 
         let mut open_transaction = None;

@@ -115,12 +115,14 @@ impl Survey {
                 is_marked: stored.is_marked,
                 has_position: stored.has_position(),
                 has_unfinished_start: stored.has_unfinished_start(),
+                is_retired: stored.is_retired(),
                 is_holding_provisional: store.has_named_topic() && !stored.has_unfinished_start(),
                 is_from_dump: findings::is_copied_database(stream, &stored),
             },
             history: History {
                 position: stored.position(),
                 was_held: stored.is_held(),
+                repair: stored.repair_state(config),
                 ..History::default()
             },
             answers: Answers::default(),
@@ -298,6 +300,10 @@ impl Survey {
     /// Describes the configured slot, and the recovery slot.
     pub(crate) fn slot_findings(&self) -> Vec<Finding> {
         let (config, stream) = (self.config(), &self.facts.stream);
+        if self.situation.is_repair_due() {
+            return vec![findings::repair_finding(config)];
+        }
+
         let mut of_slot = findings::check_slot(stream, &self.stored, config, self.slot_use);
         findings::add_recovery_slot(
             &mut of_slot,

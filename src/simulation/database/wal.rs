@@ -131,21 +131,30 @@ impl Database for WalDatabase {
         matches!(skip.await, Ok(true))
     }
 
+    fn lose_slot(&self, is_failover: bool) {
+        let mut state = self.0.state.lock();
+        state.lose_slot();
+        if is_failover {
+            state.replicated = state.wal_end;
+            state.fail_over();
+        }
+        self.0.network.shut_down(delay());
+    }
+
     fn is_slot_lost(&self) -> bool {
         self.0.state.lock().loss.is_unresolved()
     }
 
-    async fn replace_slot(&self, launch: Launch<'_>) -> bool {
-        if fastrand::bool() {
+    async fn replace_slot(&self, launch: Launch<'_>, is_by_hand: bool) -> bool {
+        if is_by_hand {
             self.0.state.lock().intervene_by_hand();
             return true;
         }
 
-        let source = &launch.config.source;
-        match self.client(launch).connect(source, None).await {
-            Ok(session) => lost_slot::resume(&*session, launch.config).await.is_ok(),
-            Err(_) => false,
-        }
+        // A person may ask for a third slot.
+        self.0.state.lock().loss.is_saving_disk = false;
+        let resume = lost_slot::resume(self.client(launch), launch.config);
+        Box::pin(resume).await.is_ok()
     }
 
     fn offset_record(&self) -> Option<Arc<dyn OffsetRecord>> {

@@ -2,7 +2,8 @@
 
 use async_trait::async_trait;
 
-use super::{RowReader, SlotSession, SourceError};
+use super::{PageSummary, RowReader, SlotSession, SourceError};
+use crate::model::Xid;
 use crate::source::table::{RowSelection, Table, TableReader};
 
 type Result<T> = std::result::Result<T, SourceError>;
@@ -15,6 +16,9 @@ pub(crate) trait SlotReader: TableReader {
 
     /// See [`RowReader::has_all_commit_times`].
     async fn has_all_commit_times(&self, table: &Table, selection: &RowSelection) -> Result<bool>;
+
+    /// Returns the stored size of the selected rows.
+    async fn measure(&self, table: &Table, selection: &RowSelection) -> Result<u64>;
 
     /// See [`RowReader::prepare_to_hold`].
     async fn prepare_to_hold(&self, tables: usize) -> Result<()>;
@@ -40,6 +44,14 @@ impl SlotReader for RowReader {
 
     async fn has_all_commit_times(&self, table: &Table, selection: &RowSelection) -> Result<bool> {
         RowReader::has_all_commit_times(self, table, selection).await
+    }
+
+    async fn measure(&self, table: &Table, selection: &RowSelection) -> Result<u64> {
+        let mut bytes = 0;
+        let add = |page: PageSummary| bytes += page.bytes;
+        self.for_each_page((table, selection), None, Xid::NONE, add)
+            .await?;
+        Ok(bytes)
     }
 
     async fn prepare_to_hold(&self, tables: usize) -> Result<()> {

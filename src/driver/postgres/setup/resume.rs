@@ -1,10 +1,18 @@
-//! `outboxd setup --apply --resume`: replaces a lost slot, at the held position if there is one.
+//! `outboxd setup --resume`: sends the rows that a lost slot may have had, and replaces it.
+
+use std::sync::Arc;
 
 use crate::driver::setup::admit;
 use crate::driver::{CommandError, Output};
+use crate::model::{ErrorChain, quantity};
+use crate::relay::Failure;
 use crate::relay::wal::findings::check_recovery_slot_left;
-use crate::relay::wal::{Move, ResumeRefusal, Survey, apply_move, record_resumption};
-use crate::source::postgres::{Database, SourceError, SourceOptions, state_removal_sql};
+use crate::relay::wal::{
+    Move, ResumeRefusal, SlotResumption, Survey, apply_move, record_resumption,
+};
+use crate::source::postgres::{
+    Database, NetworkServer, SourceError, SourceOptions, slot_creation_sql, state_removal_sql,
+};
 
 /// Returns whether the database was built from a dump, and has yet to get its first slot.
 pub(super) async fn is_new_copy(database: &Database, survey: &Survey) -> Result<bool, SourceError> {
@@ -15,65 +23,169 @@ pub(super) async fn is_new_copy(database: &Database, survey: &Survey) -> Result<
     Ok(survey.stored.is_from_other_catalog(&now))
 }
 
-/// Resumes a connector. The session must have claimed the slot, and `options` must be its login.
-pub(super) async fn resume(
-    database: &Database,
-    options: &SourceOptions,
-    survey: &Survey,
-    is_copy: bool,
-    output: &dyn Output,
-) -> Result<(), CommandError> {
-    let name = &options.slot;
-    let conflicts = survey
-        .owner_finding()
-        .into_iter()
-        .chain(survey.conversion_finding());
-    admit(conflicts, output).map_err(CommandError::Preflight)?;
+pub(super) struct Resume<'r> {
+    /// To apply anything, the session must have claimed the slot.
+    pub(super) database: &'r Database,
+    /// The session's login.
+    pub(super) options: &'r SourceOptions,
+    pub(super) survey: &'r Survey,
+    /// See [`is_new_copy`].
+    pub(super) is_copy: bool,
+    pub(super) should_apply: bool,
+    pub(super) output: &'r dyn Output,
+}
 
-    let moves = survey.situation.resumption();
-    let moves = moves.map_err(|refusal| describe_refusal(refusal, survey))?;
-    // A dump's state must not reach the store, from which `adopt_copy` could not remove it.
-    if !is_copy {
-        let warning = record_resumption(database, survey, moves).await;
-        admit(warning, output).map_err(CommandError::Preflight)?;
-    }
+impl Resume<'_> {
+    pub(super) async fn run(&self) -> Result<(), CommandError> {
+        let Self { survey, output, .. } = *self;
+        let conflicts = survey
+            .owner_finding()
+            .into_iter()
+            .chain(survey.conversion_finding());
+        admit(conflicts, output).map_err(CommandError::Preflight)?;
 
-    for change in moves {
-        apply_move(database, options, *change).await.map_err(|error| {
+        let moves = survey.situation.resumption();
+        let mut moves = moves.map_err(|refusal| describe_refusal(refusal, survey))?;
+        if !matches!(
+            moves.first(),
+            Some(Move::ResumeFromRecovery | Move::ResumeAtEnd)
+        ) {
+            return self.keep_slot(moves).await;
+        }
+
+        let is_held = Box::pin(self.send_rows()).await.map_err(|error| {
             CommandError::Failed(format!(
-                "could not replace replication slot {name}; any held position is kept, so run this command again \
-                 once this is fixed: {error}"
+                "could not send the rows of the lost slot: {}. Any held position is kept, so run this command again \
+                 once this is fixed. {}",
+                ErrorChain(&error),
+                self.describe_alternative()
             ))
         })?;
-    }
-
-    let start = match moves.first() {
-        Some(Move::ResumeFromRecovery) => "the held position",
-        Some(Move::ResumeAtEnd) => "the end of the WAL, because no position was held",
-        _ => {
-            let slot = survey.facts.stream.slot.as_ref();
-            let recovery = survey.related.recovery_slot.as_ref();
-            admit(
-                check_recovery_slot_left(slot, recovery, survey.config()),
-                output,
-            )
-            .map_err(CommandError::Preflight)?;
-            output.line(&format_args!("already exists: replication slot {name}"));
+        if !self.should_apply {
+            output.line(&"Nothing was changed. Add --apply to replace the slot.");
             return Ok(());
         }
-    };
-    output.line(&format_args!("done: replication slot {name}, at {start}"));
+        if is_held {
+            moves = &[Move::ResumeFromRecovery];
+        }
+        self.replace_slot(moves).await
+    }
 
-    let is_new = is_copy
-        && adopt_copy(database, options, survey)
-            .await
-            .map_err(CommandError::failed)?;
-    output.line(&match is_new {
-        true => "    The outbox has never had a row in this database, so the state that the dump has copied was removed.\n    \
-                 If this database replaces the original, events that were waiting there are not sent.",
-        false => "    A running connector resumes within 30 s, and then audits the gap. Start one that has exited.",
-    });
-    Ok(())
+    /// Says how many rows are due, and sends them if it should. Returns whether a position is now held.
+    async fn send_rows(&self) -> Result<bool, Failure> {
+        let resumption = SlotResumption::find(self.database, Arc::new(NetworkServer), self.survey);
+        let Some(resumption) = resumption.await? else {
+            self.output.line(
+                &"No rows are sent, because nothing shows that the slot was lost in this database.",
+            );
+            return Ok(false);
+        };
+
+        if self.should_apply {
+            resumption.hold(self.options).await?;
+        }
+        let (count, is_all) = resumption.count().await?;
+        let rows = quantity(count, "row", "rows");
+        let verb = if self.should_apply {
+            "Sending"
+        } else {
+            "Would send"
+        };
+        let period = if is_all {
+            "That is every row, because the time of the loss is unknown"
+        } else {
+            "Some may have been delivered already"
+        };
+        self.output.line(&format_args!(
+            "{verb} {rows} before any later event. {period}."
+        ));
+
+        if self.should_apply {
+            resumption.send().await?;
+            self.output.line(&format_args!("done: {rows}"));
+        } else {
+            self.output.line(&self.describe_alternative());
+        }
+        Ok(self.should_apply)
+    }
+
+    fn describe_alternative(&self) -> String {
+        let source = &self.survey.config().source;
+        let mut sql = slot_creation_sql(source);
+        if self.survey.facts.stream.slot.is_some() {
+            sql = format!("SELECT pg_drop_replication_slot('{}'); {sql}", source.slot);
+        }
+        format!("To resume without the rows, and leave them to the gap's audit, run: {sql}")
+    }
+
+    /// Completes an interrupted run, which has replaced the slot already.
+    async fn keep_slot(&self, moves: &[Move]) -> Result<(), CommandError> {
+        let Self { survey, output, .. } = *self;
+        if self.should_apply {
+            self.apply(moves).await?;
+        }
+
+        let slot = survey.facts.stream.slot.as_ref();
+        let recovery = survey.related.recovery_slot.as_ref();
+        let left = check_recovery_slot_left(slot, recovery, survey.config());
+        admit(left, output).map_err(CommandError::Preflight)?;
+        output.line(&format_args!(
+            "already exists: replication slot {}",
+            self.options.slot
+        ));
+        Ok(())
+    }
+
+    async fn replace_slot(&self, moves: &[Move]) -> Result<(), CommandError> {
+        let Self {
+            database,
+            options,
+            survey,
+            output,
+            ..
+        } = *self;
+        // A dump's state must not reach the store, from which `adopt_copy` could not remove it.
+        if !self.is_copy {
+            let warning = record_resumption(database, survey).await;
+            admit(warning, output).map_err(CommandError::Preflight)?;
+        }
+        self.apply(moves).await?;
+
+        let start = if survey.situation.slots.recovery.has_position() {
+            "the held position"
+        } else {
+            "the end of the WAL, because no position was held"
+        };
+        output.line(&format_args!(
+            "done: replication slot {}, at {start}",
+            options.slot
+        ));
+
+        let is_new = self.is_copy
+            && adopt_copy(database, options, survey)
+                .await
+                .map_err(CommandError::failed)?;
+        output.line(&if is_new {
+            "    The outbox has never had a row in this database, so the state that the dump has copied was removed.\n    \
+             If this database replaces the original, events that were waiting there are not sent."
+        } else {
+            "    A running connector resumes within 30 s, and then checks the gap. Start one that has exited."
+        });
+        Ok(())
+    }
+
+    async fn apply(&self, moves: &[Move]) -> Result<(), CommandError> {
+        for change in moves {
+            apply_move(self.database, self.options, *change).await.map_err(|error| {
+                CommandError::Failed(format!(
+                    "could not replace replication slot {}; any held position is kept, so run this command again \
+                     once this is fixed: {error}",
+                    self.options.slot
+                ))
+            })?;
+        }
+        Ok(())
+    }
 }
 
 /// Makes this connector the slot's, and removes the copied state if it has no open gap and there is no row

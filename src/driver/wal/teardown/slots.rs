@@ -6,7 +6,8 @@ use super::decision::{Decision, Doubt, Obstacle};
 use crate::driver::postgres::teardown::Sessions;
 use crate::driver::teardown::{Inventory, Removal};
 use crate::model::SlotName;
-use crate::source::postgres::{Database, SlotFacts, SourceError};
+use crate::relay::WalStore;
+use crate::source::postgres::{Database, SlotFacts, SourceError, ignore_deferrable_error};
 
 /// Returns whether another session may create the slot. If it `should_claim`, none may from now on.
 pub(super) async fn is_claimed(
@@ -45,6 +46,7 @@ pub(super) async fn find_slots(
 /// Adds the slot as what is removed, what stays, or the reason for a refusal.
 pub(super) fn add_slot(
     sessions: &Rc<Sessions>,
+    store: &WalStore,
     name: &SlotName,
     facts: &SlotFacts,
     decision: Decision,
@@ -55,8 +57,12 @@ pub(super) fn add_slot(
     match decision {
         Decision::Remove => {
             let sessions = Rc::clone(sessions);
-            let name = name.clone();
+            let (store, name) = (store.clone(), name.clone());
             let action = async move {
+                // A store that refuses this could not take the verdict for a repair either.
+                let retire = async |database: &Database| store.retire(database).await;
+                ignore_deferrable_error(sessions.run(retire).await)?;
+
                 let drop_slot = async |database: &Database| database.drop_slot(&name).await;
                 sessions.run(drop_slot).await
             };

@@ -12,7 +12,7 @@ use crate::relay::changes::progress::Progress;
 use crate::relay::changes::snapshot;
 use crate::relay::changes::writer::StateWriter;
 use crate::relay::error::Failure;
-use crate::relay::gaps::ledger::{BackfillState, Gap};
+use crate::relay::gaps::ledger::{DebtState, Gap};
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::RunContext;
 use crate::source::changes::{ChangeSession, SourcePosition};
@@ -83,9 +83,9 @@ impl ChangeRelay<'_> {
             }
 
             let state = if is_complete {
-                BackfillState::Sent
+                DebtState::Sent
             } else {
-                BackfillState::Failed
+                DebtState::Failed
             };
             self.writer
                 .ledger

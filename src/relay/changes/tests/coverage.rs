@@ -2,7 +2,7 @@
 
 use super::{TestConnector, TestRun, event, table, wait_for};
 use crate::model::{TableFilter, TableSelection};
-use crate::relay::gaps::ledger::{BackfillState, GapKind};
+use crate::relay::gaps::ledger::GapKind;
 
 const FIRST: usize = 0;
 const SECOND: usize = 1;
@@ -60,9 +60,7 @@ async fn rows_of_an_added_outbox_are_sent_once_and_before_later_events() {
     assert_eq!(connector.sink.ids(), ["a", "earlier", "b", "c"]);
 
     let gaps = connector.gaps().await.open;
-    assert!(
-        matches!(&gaps[..], [gap] if gap.has_backfill(BackfillState::Sent) && gap.is_tentative)
-    );
+    assert!(matches!(&gaps[..], [gap] if gap.is_paid() && gap.is_tentative));
 }
 
 /// The second list replaces one table by another, as a rename does.
@@ -83,7 +81,7 @@ async fn outbox_that_may_have_been_delivered_before_gets_a_gap_instead_of_a_snap
         assert_eq!(earlier, usize::from(lists[0].contains(&SECOND)));
         let gaps = connector.gaps().await.open;
         assert!(
-            matches!(&gaps[..], [gap] if gap.kind() == GapKind::Bypass && !gap.covers(table(FIRST).name()))
+            matches!(&gaps[..], [gap] if gap.kind() == GapKind::PassedOver && !gap.covers(table(FIRST).name()))
         );
     }
 }

@@ -48,7 +48,7 @@ async fn position_does_not_pass_a_gap_that_cannot_be_stored() {
     connector.run(TestRun::new(), script).await.unwrap();
 
     let gaps = connector.gaps().await.open;
-    assert!(matches!(&gaps[..], [gap] if gap.kind() == GapKind::Precaution));
+    assert!(matches!(&gaps[..], [gap] if gap.kind() == GapKind::Unproven));
 }
 
 #[tokio::test(start_paused = true)]
@@ -98,7 +98,7 @@ async fn time_without_logging_stays_a_gap_after_it_has_ended() {
     });
     connector.run_until_sent(2).await;
     let gaps = connector.gaps().await.open;
-    assert!(matches!(&gaps[..], [gap] if gap.kind() == GapKind::Bypass));
+    assert!(matches!(&gaps[..], [gap] if gap.kind() == GapKind::PassedOver));
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::clock;
 use crate::model::{RelationId, SnapshotNarrowing, TableName, Timestamp};
 use crate::relay::gaps::ledger::{
-    Backfill, BackfillState, Dismissal, Gap, GapBoundary, GapKind, GapLedger, KnownTables,
-    MAX_GAPS, OwedRows,
+    Backfill, DebtState, Dismissal, Gap, GapBoundary, GapKind, GapLedger, KnownTables, MAX_GAPS,
+    OwedRows,
 };
 use crate::source::changes::{EarlierRows, Obstacle, Suspicion, TableFact};
 
@@ -204,7 +204,7 @@ impl LedgerRecord {
             if gap.has_only_new_tables && treatment == EarlierRows::Sent && !is_narrowed {
                 gap.backfill = Some(Backfill {
                     xid: 0,
-                    state: BackfillState::Pending,
+                    state: DebtState::Pending,
                 });
                 gap.ends_with_backfill = was_held;
             }
@@ -265,8 +265,8 @@ impl LedgerRecord {
 
     /// Records the end of a backfill. If its rows were sent, the gap's audit asks only whether others
     /// had been deleted.
-    pub(in crate::relay) fn on_backfill_end(&mut self, gap: &Gap, state: BackfillState) {
-        let is_sent = state == BackfillState::Sent;
+    pub(in crate::relay) fn on_backfill_end(&mut self, gap: &Gap, state: DebtState) {
+        let is_sent = state == DebtState::Sent;
         if is_sent && gap.ends_with_backfill {
             self.gaps.close(gap.id);
         }
@@ -290,7 +290,7 @@ impl LedgerRecord {
             .iter()
             .filter(|open| open.kind() == gap.kind());
         let last = similar.skip(MAX_GAPS - 1).last().cloned();
-        if let Some(mut last) = last.filter(|last| last.kind() == GapKind::Bypass) {
+        if let Some(mut last) = last.filter(|last| last.kind() == GapKind::PassedOver) {
             self.gaps.close(last.id);
             last.absorb(gap);
             gap = last;
@@ -317,8 +317,8 @@ mod tests {
         let outboxes = [(RelationId(1), table)];
 
         for (list, expected) in [
-            ("shop.outbox", GapKind::Backfill(BackfillState::Pending)),
-            ("shop.other", GapKind::Bypass),
+            ("shop.outbox", GapKind::Debt(DebtState::Pending)),
+            ("shop.other", GapKind::PassedOver),
         ] {
             let narrowing = SnapshotNarrowing {
                 tables: PatternList::new(list).ok(),

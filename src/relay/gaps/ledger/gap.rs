@@ -95,6 +95,9 @@ pub(crate) struct Gap {
     pub(crate) id: u64,
     /// The cause and the WAL positions, as a clause.
     pub(crate) cause: String,
+    /// The cause from before the gap was extended, if it was.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) first_cause: Option<String>,
     /// The affected tables. If empty, all outbox tables are affected.
     pub(crate) tables: Vec<String>,
     /// The cluster that the transaction ids belong to.
@@ -136,6 +139,10 @@ pub(crate) struct Gap {
     pub(crate) ongoing: Option<String>,
     /// Set if outboxd published the tables. Only those that had ever had a row are then listed.
     pub(crate) backfill: Option<Backfill>,
+    /// Set if the rows of a lost slot are sent before any later event. 0.1.6 would take a `backfill` for
+    /// one of whole tables. It drops this field instead, and leaves the gap to a person.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) repair: Option<DebtState>,
     /// Whether the log still has every event that is owed besides the backfill's rows.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) ends_with_backfill: bool,
@@ -158,14 +165,14 @@ pub(crate) struct Gap {
 /// What a gap stands for. It is computed, because the stored fields must stay as they are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum GapKind<'g> {
-    /// A period with an ordinary cause, such as a crash.
-    Precaution,
-    /// A period in which events could bypass the stream.
-    Bypass,
+    /// A period with an ordinary cause, such as a crash. It is audited once.
+    Unproven,
+    /// A period in which events could bypass the stream. A person decides whether to send them.
+    PassedOver,
     /// A bypass that continues because of this problem.
     Ongoing(&'g str),
-    /// The rows that were written before their tables were published or listed.
-    Backfill(BackfillState),
+    /// The rows of new outboxes or of a lost slot, which outboxd sends before any later event.
+    Debt(DebtState),
 }
 
 /// The sending of the rows that were written before their tables were published or listed.
@@ -173,12 +180,12 @@ pub(crate) enum GapKind<'g> {
 pub(crate) struct Backfill {
     /// The transaction that published the tables.
     pub(crate) xid: u32,
-    pub(crate) state: BackfillState,
+    pub(crate) state: DebtState,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum BackfillState {
+pub(crate) enum DebtState {
     /// The rows must be sent before the stream is read any further.
     Pending,
     /// All rows were acknowledged. Rows that had been deleted may still be missing.
@@ -220,17 +227,18 @@ pub(crate) struct AuditResult {
 
 impl Gap {
     pub(crate) fn kind(&self) -> GapKind<'_> {
-        match (self.backfill, &self.ongoing) {
-            (Some(backfill), _) => GapKind::Backfill(backfill.state),
+        let backfill = self.backfill.map(|backfill| backfill.state);
+        match (backfill.or(self.repair), &self.ongoing) {
+            (Some(state), _) => GapKind::Debt(state),
             (None, Some(problem)) => GapKind::Ongoing(problem),
-            (None, None) if self.is_tentative => GapKind::Precaution,
-            (None, None) => GapKind::Bypass,
+            (None, None) if self.is_tentative => GapKind::Unproven,
+            (None, None) => GapKind::PassedOver,
         }
     }
 
     /// Returns whether no bypass was observed, so that only a proven loss is an error.
     pub(crate) fn is_precaution(&self) -> bool {
-        self.kind() == GapKind::Precaution
+        self.kind() == GapKind::Unproven
     }
 
     /// Returns whether the period is only listed and logged, and raises no alert.
@@ -262,7 +270,7 @@ impl Gap {
     pub(crate) fn reason_to_wait(&self) -> Option<String> {
         match self.kind() {
             GapKind::Ongoing(problem) => Some(format!("it has not ended. {problem}")),
-            GapKind::Backfill(BackfillState::Pending) => Some("its rows are being sent".to_owned()),
+            GapKind::Debt(DebtState::Pending) => Some("its rows are being sent".to_owned()),
             _ => None,
         }
     }
@@ -302,7 +310,7 @@ impl Gap {
 
         let warns_until = self.warning_end().max(later.warning_end());
         let expires_at = self.expires_at.max(later.expires_at);
-        // The audit of a backfill compares no rows.
+        // The audit of a paid debt compares no rows.
         let backfill = later.backfill.and(self.backfill);
         self.absorb(later);
 
@@ -357,11 +365,17 @@ impl Gap {
 
     /// Returns whether the rows of its new outboxes have yet to be sent.
     pub(crate) fn awaits_backfill(&self) -> bool {
-        self.has_backfill(BackfillState::Pending)
+        self.backfill.is_some() && self.kind() == GapKind::Debt(DebtState::Pending)
     }
 
-    pub(crate) fn has_backfill(&self, state: BackfillState) -> bool {
-        self.kind() == GapKind::Backfill(state)
+    /// Returns whether the broker has acknowledged every row of the gap that still existed.
+    pub(crate) fn is_paid(&self) -> bool {
+        self.kind() == GapKind::Debt(DebtState::Sent)
+    }
+
+    /// Returns whether this is the gap of a lost slot, which another one has replaced at this position.
+    pub(crate) fn is_loss_before(&self, position: Lsn) -> bool {
+        !self.is_tentative && self.moved_from.is_none() && self.moved_to == Some(position.offset())
     }
 
     /// Returns whether the gap is only the progress of a process that was killed, given that every
@@ -396,7 +410,7 @@ impl Gap {
     /// an audit extends it. The result is as serious as the more serious of the two.
     pub(crate) fn absorb(&mut self, later: Self) {
         if !self.is_tentative {
-            let first_cause = self.cause.split(", and ").next().unwrap_or_default();
+            let first_cause = self.first_cause.get_or_insert_with(|| self.cause.clone());
             self.cause = format!("{first_cause}, and {}", later.cause);
         } else if self.is_less_serious_than(&later) {
             self.cause.clone_from(&later.cause);
@@ -417,6 +431,7 @@ impl Gap {
         };
         self.has_only_new_tables &= later.has_only_new_tables;
         self.snapshot_xid = None;
+        self.repair = self.repair.and(later.repair);
         self.holds_cleanup |= later.holds_cleanup;
         self.recreated.extend(later.recreated);
         self.recreated.sort();
@@ -503,6 +518,20 @@ impl Gap {
                      {purpose}, run: {command}",
                     self.subject(),
                     result.summary
+                ),
+                period,
+            };
+        }
+
+        if self.repair == Some(DebtState::Pending) {
+            return GapView {
+                id,
+                state: GapState::Checking,
+                missing: 0,
+                description: format!(
+                    "Gap {id} is being repaired ({}): its rows are sent before any later event. See `outboxd \
+                     runbook slot-lost`.",
+                    self.describe()
                 ),
                 period,
             };
@@ -699,7 +728,7 @@ mod tests {
         let backfill = Gap {
             backfill: Some(Backfill {
                 xid: 0,
-                state: BackfillState::Sent,
+                state: DebtState::Sent,
             }),
             ..suspicion("new outbox")
         };

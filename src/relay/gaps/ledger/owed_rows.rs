@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{AuditResult, Backfill, BackfillState, Gap, selection_hash};
+use super::{AuditResult, Backfill, DebtState, Gap, selection_hash};
 use crate::config::Settings;
 use crate::model::{TableSelection, short_digest};
 use crate::source::table::RowCondition;
@@ -42,7 +42,7 @@ impl OwedRows {
             has_only_new_tables: true,
             backfill: Some(Backfill {
                 xid: 0,
-                state: BackfillState::Sent,
+                state: DebtState::Sent,
             }),
             result: Some(AuditResult {
                 summary: summary.to_owned(),

@@ -1,12 +1,18 @@
 //! Hashes of a connector's settings, which show later that the settings have changed.
 
-use crate::config::{PoisonPolicy, Settings};
+use crate::config::{PoisonPolicy, PostgresSettings, Settings};
 use crate::model::{TableSelection, short_digest};
 
 /// The routing hash for events that were sent with several settings.
 pub(crate) const MIXED_ROUTING: u32 = 0;
 /// The prefixes of the options that select a record's topic, id, key and bytes.
 const RECORD_OPTIONS: [&str; 3] = ["transforms", "predicates", "outboxd.message."];
+
+/// Returns a hash of the configured servers and database.
+pub(crate) fn address_hash(config: &PostgresSettings) -> u32 {
+    let address = format!("{}/{}", config.source.servers, config.source.database);
+    u32::from_be_bytes(short_digest(&address))
+}
 
 /// Returns a hash of everything that decides which tables are outboxes. Without an include list, that
 /// depends on the columns from which events are built.

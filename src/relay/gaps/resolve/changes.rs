@@ -29,9 +29,7 @@ use crate::relay::audit::{
 use crate::relay::changes::{ChangeConfig, LedgerAccess};
 use crate::relay::error::Failure;
 use crate::relay::gaps::changes::ChangeLedger;
-use crate::relay::gaps::ledger::{
-    AuditResult, BackfillState, Gap, GapScope, Skipped, replace_gap, routing_hash,
-};
+use crate::relay::gaps::ledger::{AuditResult, Gap, GapScope, Skipped, replace_gap, routing_hash};
 use crate::relay::replay::{Replay, SelectedRows, Selection, StoredEvents};
 use crate::source::changes::{ChangeSource, Deletions, EarlierRows, StoredTables};
 use crate::source::table::RowCondition;
@@ -111,7 +109,7 @@ async fn audit_since(
     let tables = Vec::from_iter(rows.tables.iter().map(|rows| rows.table.name().clone()));
 
     // The broker has acknowledged every row that still existed.
-    let are_rows_sent = gap.has_backfill(BackfillState::Sent);
+    let are_rows_sent = gap.is_paid();
     if are_rows_sent {
         rows.tables.clear();
     }
@@ -212,11 +210,7 @@ fn find_doubt(gap: &Gap, tables: &[(Deletions, TableName)]) -> Option<String> {
         );
     }
     // The server forgets deletions when it restarts.
-    if let Some(result) = gap
-        .result
-        .as_ref()
-        .filter(|_| gap.has_backfill(BackfillState::Sent))
-    {
+    if let Some(result) = gap.result.as_ref().filter(|_| gap.is_paid()) {
         return Some(result.summary.clone());
     }
 

@@ -4,7 +4,7 @@ use crate::config::Settings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, GapView, advice};
 use crate::relay::audit::LogHistory;
-use crate::relay::gaps::ledger::{Dismissal, Gap, GapLedger, Skipped};
+use crate::relay::gaps::ledger::{Dismissal, Gap, GapKind, GapLedger, Skipped};
 
 /// The gaps that are stored for a connector.
 pub(crate) struct GapList {
@@ -70,11 +70,11 @@ impl GapList {
 
     pub(crate) fn view(&self, config: &Settings, gap: &Gap) -> GapView {
         let mut view = gap.view(config, self.routing, true);
-        if self.is_slot_lost && !gap.is_tentative && gap.ongoing.is_none() {
+        if self.is_slot_lost && gap.kind() == GapKind::PassedOver {
             let (_, statement) = gap.assess();
             view.description = format!(
-                "{statement}. Nothing is delivered until the slot is replaced. Do that first, and then send \
-                 the missing events, as `outboxd runbook slot-lost` shows."
+                "{statement}. Nothing is delivered until its rows are sent and the slot is replaced, \
+                 as `outboxd runbook slot-lost` shows."
             );
         }
         view

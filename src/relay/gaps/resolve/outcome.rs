@@ -1,7 +1,7 @@
 //! Decides what becomes of a gap after an automatic audit.
 
 use super::audit::GapAudit;
-use crate::relay::gaps::ledger::{AuditResult, BackfillState, Gap, GapBoundary};
+use crate::relay::gaps::ledger::{AuditResult, Gap, GapBoundary};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum GapOutcome {
@@ -60,7 +60,7 @@ impl GapOutcome {
             Self::Proven | Self::PublishedAtCreation(_) => false,
             Self::Unverified(_) => !gap.is_routine,
             // The first doubt about a backfill is final.
-            Self::Open(_) => gap.has_backfill(BackfillState::Sent),
+            Self::Open(_) => gap.is_paid(),
         }
     }
 
@@ -85,7 +85,7 @@ impl GapOutcome {
 mod tests {
     use super::*;
     use crate::relay::audit::{Assumptions, Omission};
-    use crate::relay::gaps::ledger::Backfill;
+    use crate::relay::gaps::ledger::{Backfill, DebtState};
     use crate::relay::gaps::resolve::schedule::Schedule;
     use crate::relay::poll::tests::TestConnector;
     use crate::relay::replay::{Replay, Selection, StoredEvents};
@@ -163,7 +163,7 @@ mod tests {
         let backfill = Gap {
             backfill: Some(Backfill {
                 xid: 7,
-                state: BackfillState::Sent,
+                state: DebtState::Sent,
             }),
             ..Gap::default()
         };

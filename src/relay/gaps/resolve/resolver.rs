@@ -18,7 +18,7 @@ use crate::ops::ConnectorStatus;
 use crate::panics::inherit_watch;
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
-use crate::relay::gaps::ledger::{AuditResult, BackfillState, Gap};
+use crate::relay::gaps::ledger::{AuditResult, Gap};
 
 /// Held during an audit, so that a process has the clients and buffers of only one.
 pub(super) static AUDIT_LOCK: Mutex<()> = Mutex::const_new(());
@@ -222,7 +222,7 @@ impl<L: AuditedLog> Resolver<L> {
     fn find_refusal(&self, gap: &Gap, schedule: &Schedule) -> Option<String> {
         let is_disabled = self.log.settings().gap_audit.max_bytes == 0;
         // The rows of a backfill were acknowledged, so only the statistics remain to be checked.
-        if is_disabled && !gap.has_backfill(BackfillState::Sent) {
+        if is_disabled && !gap.is_paid() {
             return Some(format!(
                 "automatic audits are disabled ({}=0)",
                 GapAuditOptions::MAX_BYTES

@@ -9,9 +9,7 @@ use super::mark::{mark_at, surviving_mark};
 use super::tracker::Tracker;
 use super::{Gaps, Stored};
 use crate::model::{Xid, list_names};
-use crate::relay::gaps::ledger::{
-    Backfill, BackfillState, Gap, GapBoundary, KnownTables, OwedRows,
-};
+use crate::relay::gaps::ledger::{Backfill, DebtState, Gap, GapBoundary, KnownTables, OwedRows};
 use crate::source::postgres::{
     Observation, PublicationFingerprint, SlotSession, SnapshotMode, SourceError,
 };
@@ -187,7 +185,7 @@ impl Gaps {
             has_only_new_tables: true,
             backfill: Some(Backfill {
                 xid: now.next_xid.0,
-                state: BackfillState::Sent,
+                state: DebtState::Sent,
             }),
             ..Gap::default()
         };

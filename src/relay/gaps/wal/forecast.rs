@@ -11,13 +11,17 @@ use crate::ops::{ConnectorInfo, Monitor};
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::Gap;
 use crate::relay::state::topic::FORMER_TIMEOUT;
-use crate::source::postgres::{NetworkServer, Observation, SlotSession};
+use crate::source::postgres::{NetworkServer, Observation, SlotServer, SlotSession};
 
 impl Gaps {
     /// Returns a handle that belongs to no running connector.
     pub(in crate::relay) fn detached(store: &WalStore) -> Self {
+        Self::detached_on(store, Arc::new(NetworkServer))
+    }
+
+    pub(in crate::relay) fn detached_on(store: &WalStore, servers: Arc<dyn SlotServer>) -> Self {
         let status = Monitor::new("").connector(ConnectorInfo::named(&store.config().name));
-        Self::with_store(store, Arc::new(NetworkServer), &status)
+        Self::with_store(store, servers, &status)
     }
 
     /// Returns the gaps that a start would open or audit, apart from those that are reported already.

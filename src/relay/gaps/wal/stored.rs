@@ -20,8 +20,12 @@ use std::ops::{Deref, DerefMut};
 use serde::{Deserialize, Serialize};
 
 use super::first_start::FirstStartNote;
+use crate::config::PostgresSettings;
 use crate::model::{ConnectorIdentity, Lsn, Operations, SlotName};
-use crate::relay::gaps::ledger::{GapBoundary, GapLedger, KnownTables};
+use crate::relay::delivery::exactly_once::Guarantee;
+use crate::relay::gaps::ledger::{
+    DebtState, GapBoundary, GapLedger, KnownTables, address_hash, routing_hash,
+};
 use crate::source::postgres::{
     Observation, PublicationFacts, PublicationFingerprint, SlotRecord, SourceOptions,
     owner_record_prefix, slot_mark,
@@ -109,6 +113,12 @@ pub(super) struct PublicationCheckpoint {
     /// A hash of the role that wrote it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) role: Option<u32>,
+    /// The [`address_hash`] with which the slot was last read. Releases up to 0.1.6 store none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) address: Option<u32>,
+    /// Whether a teardown has begun since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_retired: bool,
     /// Whether the recorded position is that of a recovery slot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_held: bool,
@@ -130,6 +140,13 @@ impl CommentGaps {
         let previous = self.checkpoint.as_ref().and_then(|old| old.observed_at);
         let earliest = previous.map(|time| time.saturating_add(1));
         checkpoint.observed_at = checkpoint.observed_at.max(earliest);
+
+        // Only a reader vouches for its server. A clone must not look like the original at its second start.
+        if checkpoint.is_held {
+            let previous = self.checkpoint.as_ref();
+            checkpoint.address = previous.and_then(|old| old.address);
+            checkpoint.is_retired = previous.is_some_and(|old| old.is_retired);
+        }
         self.checkpoint = Some(checkpoint);
     }
 
@@ -137,7 +154,6 @@ impl CommentGaps {
     pub(crate) fn known_tables(&self) -> Option<&KnownTables> {
         self.checkpoint.as_ref()?.tables.as_ref()
     }
-
 }
 
 impl Deref for CommentGaps {
@@ -236,6 +252,32 @@ impl Stored {
     pub(in crate::relay) fn is_held(&self) -> bool {
         let checkpoint = self.gaps.checkpoint.as_ref();
         checkpoint.is_some_and(|checkpoint| checkpoint.is_held)
+    }
+
+    pub(in crate::relay) fn is_retired(&self) -> bool {
+        let checkpoint = self.gaps.checkpoint.as_ref();
+        checkpoint.is_some_and(|checkpoint| checkpoint.is_retired)
+    }
+
+    /// Returns whether these settings may send a lost slot's rows unasked. They must be those of its last
+    /// reader, because a physical clone has the same system and the same state.
+    pub(super) fn allows_repair(&self, config: &PostgresSettings) -> bool {
+        let Some(checkpoint) = &self.gaps.checkpoint else {
+            return false;
+        };
+        config.capture.repairs_slot
+            && Guarantee::for_wal(config).is_none()
+            && !checkpoint.is_retired
+            && checkpoint.address == Some(address_hash(config))
+            && checkpoint.routing == Some(routing_hash(config, &config.source.tables))
+    }
+
+    /// Returns how far the repair of the loss before the recorded position has come.
+    pub(in crate::relay) fn repair_state(&self, config: &PostgresSettings) -> Option<DebtState> {
+        let position = self.position().filter(|_| self.is_held())?;
+        let mut gaps = self.gaps.open.iter();
+        let state = gaps.find(|gap| gap.is_loss_before(position))?.repair?;
+        (state == DebtState::Sent || self.allows_repair(config)).then_some(state)
     }
 
     /// Returns whether the outboxes were found unpublished since the checkpoint.

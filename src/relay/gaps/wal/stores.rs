@@ -395,6 +395,10 @@ impl WalStore {
         State {
             is_marked_in_database: all
                 .any(|comment| Stored::parse(comment.text.as_deref(), self.slot()).is_marked),
+            is_same_system: stored
+                .record
+                .as_ref()
+                .is_some_and(|record| record.reads.system == comments.system),
             stored,
             place,
             access,

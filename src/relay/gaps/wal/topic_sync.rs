@@ -75,7 +75,9 @@ impl Gaps {
         if !store.is_topic() {
             return false;
         }
-        let is_busy = store.is_topic_unread() || !store.can_store() || self.has_open();
+        // A standby learns from the topic that a lost slot is being repaired.
+        let has_incident = self.has_open() || self.0.status.recovery_slot().is_some();
+        let is_busy = store.is_topic_unread() || !store.can_store() || has_incident;
 
         let tracker = self.tracker();
         let has_write = tracker.due_interruption().is_some()

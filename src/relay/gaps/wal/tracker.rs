@@ -35,6 +35,7 @@ mod reader;
 mod slot;
 
 use interruption::Interruptions;
+pub(super) use lost_slot::Loss;
 use operations::TrackedOperations;
 pub(in crate::relay) use outboxes::Exclusion;
 use outboxes::TrackedOutboxes;
@@ -74,6 +75,8 @@ pub(super) struct TrackerSettings {
     pub(super) role: u32,
     /// A hash of the brokers and topics that this process sends to.
     pub(super) destination: u32,
+    /// See [`address_hash`](crate::relay::gaps::ledger::address_hash).
+    pub(super) address: u32,
     /// See [`routing_hash`](crate::relay::gaps::ledger::routing_hash).
     pub(super) routing: u32,
     /// See [`selection_hash`](crate::relay::gaps::ledger::selection_hash).
@@ -353,6 +356,9 @@ impl Tracker {
             Reader::NoRelay => return,
         };
         self.is_held = false;
+        if reader == Reader::ThisProcess {
+            self.cancel_repairs();
+        }
         self.moved_back_from.take_if(|end| *end <= slot.confirmed);
 
         // A mark says that no event was missed before it, which requires a checked publication.
@@ -393,20 +399,28 @@ impl Tracker {
         }
     }
 
-    /// Adds a gap that ends now, and returns it.
-    fn open(&mut self, mut gap: Gap, now: &Observation) -> Gap {
+    /// Gives a new gap its id, and makes it end now.
+    fn end(&mut self, gap: &mut Gap, now: &Observation) {
         gap.id = self.ledger.allocate_id(now.time);
         gap.system.clone_from(&now.reads.system);
         gap.until_xid = now.next_xid.0;
         gap.until_time = Some(now.time);
         gap.routing = gap.routing.or(Some(self.routing_since(&gap.since)));
+    }
+
+    /// Adds a gap that ends now, and returns it.
+    fn open(&mut self, mut gap: Gap, now: &Observation) -> Gap {
+        self.end(&mut gap, now);
         // A precaution keeps its transaction ID, without which its audit could not prove a loss.
         if !gap.is_tentative {
             gap.since = start_of_loss(&gap.since, now);
         }
 
         // Rows that an open gap covers are not reported twice.
-        for open in self.gaps().filter(|open| open.kind() == GapKind::Bypass) {
+        for open in self
+            .gaps()
+            .filter(|open| open.kind() == GapKind::PassedOver)
+        {
             let covers = |table| open.covers(table) || !gap.covers(table);
             if open.system == gap.system
                 && self.tables.iter().all(|(_, table)| covers(table))

@@ -3,7 +3,7 @@
 use super::holding_slot::left_behind_finding;
 use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, Severity};
-use crate::model::{Cause, advice, format_size};
+use crate::model::{Cause, Fix, advice, format_size};
 use crate::relay::recovery_command::command;
 use crate::source::postgres::{SlotFacts, SnapshotMode};
 
@@ -44,18 +44,30 @@ pub(crate) fn add_recovery_slot(
         ),
     };
 
-    let start = if recovery.is_some_and(|recovery| !recovery.is_lost()) {
-        "the held position"
-    } else {
-        "the end of the WAL"
-    };
-    let fix = advice(format!(
-        "keep the outbox's rows; to resume from {start}, run `{}`; `{}` then shows the gap",
-        command(config, "setup", "--apply --resume"),
-        command(config, "gaps list", "")
-    ));
+    let fix = resume_fix(config);
     let finding = Finding::error(format!("{loss} {state}"), fix);
     findings.insert(index.unwrap_or(0), finding.with_cause(Cause::PositionLost));
+}
+
+/// Returns the steps of the runbook `slot-lost`.
+pub(super) fn resume_fix(config: &PostgresSettings) -> Fix {
+    advice(format!(
+        "keep the outbox's rows; to send those that the slot may have had and replace it, run `{}`, and start \
+         outboxd if it is not running; without --apply, the command only counts the rows",
+        command(config, "setup", "--apply --resume")
+    ))
+}
+
+pub(crate) fn repair_finding(config: &PostgresSettings) -> Finding {
+    let slot = &config.source.slot;
+    Finding::warning(
+        format!(
+            "Replication slot {slot} was lost. `run` sends the rows that it may have had, and then resumes from the \
+             position that slot {} holds.",
+            slot.recovery()
+        ),
+        advice("keep the outbox's rows until then"),
+    )
 }
 
 /// Reports a recovery slot with transactions that the configured slot lacks.

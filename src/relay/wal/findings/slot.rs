@@ -2,6 +2,7 @@
 
 use super::conversion::unconverted_finding;
 use super::copied_database::check_copy;
+use super::recovery_slot::resume_fix;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, Fix, SlotName, TableName, advice, sql};
@@ -32,7 +33,7 @@ pub(super) fn findings(
     if let Some(finding) = check_compatibility(slot, name) {
         return vec![finding];
     }
-    if let Some(finding) = check_invalidation(slot, stored, config) {
+    if let Some(finding) = check_invalidation(slot, config) {
         return vec![finding.with_cause(Cause::PositionLost)];
     }
 
@@ -88,7 +89,7 @@ fn missing_slot_finding(
         return finding;
     }
     if stored.is_marked {
-        return Finding::error(message, resume_fix(stored, config, None));
+        return Finding::error(message, missing_slot_fix(stored, config));
     }
 
     // No other process knows of the loss, so `setup --resume` would take this for a first start.
@@ -102,23 +103,16 @@ fn missing_slot_finding(
     )
 }
 
-/// Returns the steps of the runbook `slot-lost`. Without a stored position, the next start may open no gap,
-/// so the events from transaction `since_xid` on have to be audited by hand.
-fn resume_fix(stored: &Stored, config: &PostgresSettings, since_xid: Option<u32>) -> Fix {
-    let repair = if stored.has_position() {
-        format!(
-            "`{}` then shows the gap, with the command that sends its events",
-            recovery_command::command(config, "gaps list", "")
-        )
-    } else {
-        format!(
-            "then recover the missing events with `{}`",
-            recovery_command::missing_events_command(config, since_xid)
-        )
-    };
+/// Without a stored position, the next start may open no gap, so the events have to be audited by hand.
+fn missing_slot_fix(stored: &Stored, config: &PostgresSettings) -> Fix {
+    if stored.has_position() {
+        return resume_fix(config);
+    }
     advice(format!(
-        "keep the outbox's rows; to replace the slot, run `{}`, and start outboxd if it is not running; {repair}",
-        recovery_command::command(config, "setup", "--apply --resume")
+        "keep the outbox's rows; to replace the slot, run `{}`, and start outboxd if it is not running; then recover \
+         the missing events with `{}`",
+        recovery_command::command(config, "setup", "--apply --resume"),
+        recovery_command::missing_events_command(config, None)
     ))
 }
 
@@ -161,11 +155,7 @@ pub(super) fn check_compatibility(slot: &SlotFacts, name: &SlotName) -> Option<F
     None
 }
 
-fn check_invalidation(
-    slot: &SlotFacts,
-    stored: &Stored,
-    config: &PostgresSettings,
-) -> Option<Finding> {
+fn check_invalidation(slot: &SlotFacts, config: &PostgresSettings) -> Option<Finding> {
     if !slot.is_lost() {
         return None;
     }
@@ -188,10 +178,9 @@ fn check_invalidation(
         ),
         _ => String::new(),
     };
-    let since_xid = slot.catalog_xmin.map(|xid| xid.0);
     Some(Finding::error(
         format!("Replication slot {name} is lost ({reason}){cause}.{gap}"),
-        resume_fix(stored, config, since_xid),
+        resume_fix(config),
     ))
 }
 

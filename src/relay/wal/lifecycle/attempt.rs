@@ -20,16 +20,17 @@ use crate::relay::wal::findings::SlotUse;
 use crate::relay::wal::first_start::PendingSnapshot;
 use crate::relay::wal::hold::MessageHold;
 use crate::relay::wal::live_stream::LiveStream;
-use crate::relay::wal::prepare::{PreparedStream, WalPreflight};
+use crate::relay::wal::prepare::{DueRows, PreparedStream, WalPreflight};
 use crate::relay::wal::recovery_slot::retry_if_lost;
 use crate::relay::wal::relations::UnappliedRelations;
+use crate::relay::wal::repair::{Repair, RepairSink};
 use crate::relay::wal::resumption::GuaranteeStart;
 use crate::relay::wal::snapshot::InitialSnapshot;
 use crate::relay::wal::upstream::{FeedbackTimeouts, Upstream};
 use crate::relay::wal::wal_loop::{SchemaTracker, TransactionTracker, UpdatePolicy, WalLoop};
 use crate::sink::SinkDriver;
 use crate::source::postgres::{
-    HeartbeatServer, Inbound, ReplicationStream, SnapshotMode, SystemIdentity,
+    HeartbeatServer, Inbound, ReplicationStream, SlotSession, SnapshotMode, SystemIdentity,
 };
 use crate::translate::EventTranslator;
 
@@ -183,7 +184,7 @@ impl WalRelay<'_> {
         }
     }
 
-    /// Runs the preflight, and a snapshot if it calls for one, until the slot can be streamed. Returns
+    /// Runs the preflight, and sends the stored rows that it calls for, until the slot can be streamed. Returns
     /// `None` if a stop interrupts the preflight.
     async fn prepare(&mut self, stop: &Stop) -> Result<Option<PreparedStream>, Failure> {
         let slot_use = if self.has_streamed {
@@ -213,10 +214,18 @@ impl WalRelay<'_> {
                 () = stop.requested() => return Ok(None),
             };
 
-            let Some(rows) = prepared.pending_snapshot.take() else {
-                return Ok(Some(prepared));
+            let outcome = match prepared.due_rows.take() {
+                None => return Ok(Some(prepared)),
+                Some(DueRows::Snapshot(rows)) => self.snapshot(&prepared, rows, stop).await,
+                Some(DueRows::Repair(session)) => Box::pin(self.repair(session, stop)).await,
             };
-            self.snapshot(&prepared, rows, stop).await?;
+            if let Err(error) = outcome {
+                if error.class().is_transient() && error.preserves_producer() {
+                    // Another instance may have the claim, so nothing more may arrive (rule R3).
+                    self.producer.close().await;
+                }
+                return Err(error);
+            }
         }
     }
 
@@ -300,19 +309,36 @@ impl WalRelay<'_> {
             status: self.status,
             health: DeliveryHealth::new(self.status, Some(&self.schema_guard)),
         };
-        let outcome = snapshot
+        snapshot
             .send(&mut self.first_start, rows, delivery, &mut translator)
-            .await;
-        if let Err(error) = outcome {
-            if error.class().is_transient() && error.preserves_producer() {
-                // Another instance may have the claim, so nothing more may arrive (rule R3).
-                self.producer.close().await;
-            }
-            return Err(error);
-        }
+            .await?;
 
         self.gaps.on_slot_created();
         Ok(())
+    }
+
+    /// Sends the rows that a lost slot may have had, after any records that are still in flight.
+    async fn repair(&mut self, session: Box<dyn SlotSession>, stop: &Stop) -> Result<(), Failure> {
+        let (config, status) = (self.config, self.status);
+        status.set_starting();
+        let mut translator = self.translator()?;
+        let Some(repair) = status
+            .alive_during(Repair::begin(&self.gaps, session))
+            .await?
+        else {
+            return Ok(());
+        };
+        self.first_start.claimant = repair.claimant;
+
+        let sink = RepairSink {
+            config,
+            delivery: self.producer.open(&config.delivery, status).await?,
+            translator: &mut translator,
+            health: DeliveryHealth::new(status, Some(&self.schema_guard)),
+            space_limit: &self.space_limit,
+            stop,
+        };
+        repair.run_unasked(sink).await
     }
 
     fn guarantee_start<'a>(&'a mut self, stop: &'a Stop) -> GuaranteeStart<'a> {

@@ -14,6 +14,7 @@ use crate::relay::gaps::wal::{Gaps, Stored};
 use crate::relay::wal::disconnect::StreamObservation;
 use crate::relay::wal::findings::{self, SchemaGuard, SlotUse, WarningLog};
 use crate::relay::wal::former_slots::FormerSlots;
+use crate::relay::wal::recovery_slot::hold_while_paused;
 use crate::source::advisory::QueryError;
 use crate::source::postgres::{LastInspection, SlotFacts, SlotSession, SourceError, StreamFacts};
 
@@ -82,6 +83,13 @@ impl SlotCheck {
         let recovery_slot = database.slot_facts(&source.slot.recovery()).await?;
         let recovery_slot = recovery_slot.filter(SlotFacts::is_in_this_database);
         self.report_slots(slot.as_ref(), holding_slot.as_ref(), recovery_slot.as_ref());
+
+        // An invalidated slot identifies the database by itself.
+        let is_lost = slot.as_ref().map_or(self.stream > 0, SlotFacts::is_lost);
+        let is_held = holding_slot.is_some() || recovery_slot.is_some();
+        if is_lost && !is_held && self.status.desired_state().paused {
+            Box::pin(hold_while_paused(&self.gaps)).await?;
+        }
 
         // The checks for a loss must run even if the server refuses the search for a new primary.
         let mut refusal = None;
@@ -186,9 +194,7 @@ impl SlotCheck {
         self.status
             .set_standstill(Some(Problem::new(Cause::PrimaryMoved, detail)));
 
-        let may_hold = !self.has_held_on_primary
-            && !self.status.desired_state().paused
-            && !source.drop_on_stop;
+        let may_hold = !self.has_held_on_primary && !source.drop_on_stop;
         if may_hold && self.gaps.has_read_system(&primary).await? {
             primary.claim_slot(&source.slot).await?;
             primary.create_named_slot(&name, source.failover).await?;
@@ -197,7 +203,7 @@ impl SlotCheck {
         Ok(None)
     }
 
-    /// Reports the configured slot or, until it exists, the holding slot, and the recovery slot.
+    /// Reports the configured slot or the one that stands in for it, and the recovery slot.
     fn report_slots(
         &self,
         slot: Option<&SlotFacts>,
@@ -209,12 +215,18 @@ impl SlotCheck {
         self.status
             .set_recovery_slot(usable.map(|recovery| (name.to_string(), recovery.view())));
 
-        let is_held = slot.is_none() && holding_slot.is_some();
-        let name = is_held.then(|| self.config.source.slot.holding().to_string());
-        self.status.set_holding_slot(name);
-
-        let view = slot.or(holding_slot).map(SlotFacts::view);
-        self.status.record_slot(view.as_ref());
+        // A loss that is being repaired needs nobody.
+        let (name, observed) = if usable.is_some() && self.gaps.repair_state().is_some() {
+            (Some(name), usable)
+        } else if slot.is_none() && holding_slot.is_some() {
+            (Some(self.config.source.slot.holding()), holding_slot)
+        } else {
+            (None, slot)
+        };
+        self.status
+            .set_holding_slot(name.map(|name| name.to_string()));
+        self.status
+            .record_slot(observed.map(SlotFacts::view).as_ref());
 
         let finding = findings::check_holding_slot(holding_slot, slot, &self.config);
         let left_behind = finding.filter(|finding| finding.cause == Some(Cause::HoldingSlotLeft));

@@ -64,6 +64,7 @@ fn situations() -> impl Iterator<Item = Situation> {
                 was_held: flag(),
                 may_be_same_system: flag(),
                 has_read_statistics: flag(),
+                ..History::default()
             },
             answers: Answers {
                 predecessor: Predecessor::None,
@@ -203,6 +204,48 @@ fn lost_slot_is_never_replaced_without_an_operator() {
         );
         assert_eq!(model.now.slots.configured, situation.slots.configured);
     }
+}
+
+#[test]
+fn slot_is_replaced_unasked_only_after_its_rows_are_sent() {
+    let mut repairs = 0;
+    for mut situation in situations().filter(Situation::awaits_resumption) {
+        let slots = situation.slots;
+        let is_for_slot = situation.history.position.map(Slot::At) == Some(slots.recovery);
+
+        situation.history.repair = Some(DebtState::Pending);
+        let mut model = Model::new(situation);
+        let is_repaired = model.run(usize::MAX) == Some(Outcome::Repair);
+        assert_eq!(model.now.slots.configured, slots.configured);
+        assert!(!is_repaired || is_for_slot, "{situation:#?}");
+
+        if is_repaired {
+            repairs += 1;
+            situation.history.repair = Some(DebtState::Sent);
+            let mut model = Model::new(situation);
+            model.gap_until = slots.recovery;
+            model.run(usize::MAX);
+            assert_eq!(model.now.slots.configured, slots.recovery);
+        }
+    }
+    assert!(repairs > 0);
+}
+
+#[test]
+fn second_recovery_slot_needs_a_promotion_and_no_teardown() {
+    let was_held =
+        |it: &Situation| it.slots == Slots::default() && it.is_slot_lost() && it.history.was_held;
+    let mut holds = 0;
+    for mut situation in situations().filter(was_held) {
+        assert!(!situation.is_hold_due());
+
+        situation.history.was_promoted = true;
+        holds += usize::from(situation.is_hold_due());
+
+        situation.record.is_retired = true;
+        assert!(!situation.is_hold_due());
+    }
+    assert!(holds > 0);
 }
 
 #[test]

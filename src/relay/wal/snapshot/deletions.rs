@@ -1,10 +1,10 @@
 //! Notices that rows of an interrupted snapshot have been deleted, so that no attempt can send them.
 
 use super::InitialSnapshot;
-use super::selection::{own_conditions, select_rows};
 use crate::model::Xid;
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::OwedRows;
+use crate::relay::wal::debt::{own_conditions, select_rows};
 use crate::relay::wal::holding_slot::HoldingSlot;
 use crate::source::advisory::Advisory;
 use crate::source::postgres::SlotSession;

@@ -38,6 +38,10 @@ impl SpaceLimit {
         }
     }
 
+    pub(super) fn is_exceeded_only_by_bytes(&self, size: StoredSize) -> bool {
+        size.tables <= MAX_HELD_TABLES && self.choose(size) != ReadMethod::Held
+    }
+
     /// Lowers the limit if the error is the server's refusal to hold tables of this size.
     pub(super) fn learn(&self, error: SourceError, bytes: u64) -> SourceError {
         if !error.is_lack_of_space() {

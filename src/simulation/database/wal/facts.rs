@@ -176,6 +176,7 @@ impl State {
             time: self.world.elapsed().as_millis() as i64,
             recovery_end: self.recovery_end.map(Lsn::new),
             is_recovery_unknown: false,
+            has_wrapped: false,
             timelines: Vec::new(),
             started_at: Some(self.started_at),
             slot: self.has_slot.then(|| ObservedSlot {

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::facts::OUTBOXES;
 use super::state::State;
 use super::stores::Store;
+use crate::simulation::milestone::Milestone;
 use crate::simulation::oracle::{EventNumber, Row};
 use crate::source::postgres::recorded_owners;
 
@@ -90,6 +91,31 @@ impl State {
             }
         }
         self.excuse_events_in_gaps();
+        self.judge_repairs();
+    }
+
+    /// Requires a record of each row that a gap has excused, once it says that its rows were sent.
+    fn judge_repairs(&mut self) {
+        let gaps = self.open_gaps_in(self.stores.last_written);
+        let existing = self.existing_rows(u64::MAX);
+        for gap in gaps.iter().filter(|gap| gap["repair"] == "sent") {
+            if !self
+                .repaired
+                .insert(gap["id"].to_string() + &gap["moved_to"].to_string())
+            {
+                continue;
+            }
+            self.world.on_reached("database", Milestone::RepairedSlot);
+
+            for (xid, row) in self.in_gaps.iter().flatten() {
+                let is_sendable = existing.iter().any(|(_, it)| it.number == row.number)
+                    && self.catalog.published(row.table).is_some();
+                if is_sendable && covers(gap, *xid, row, &[], None) {
+                    let verdict = self.world.oracle().on_repaired(row.number);
+                    self.world.judge(verdict);
+                }
+            }
+        }
     }
 
     /// Excuses the bypassed events that a stored gap covers, so that an audit would look for them.
@@ -118,7 +144,7 @@ impl State {
 
     pub(super) fn ended_gaps(&self) -> Vec<u64> {
         let mut gaps = self.open_gaps_in(self.stores.last_written);
-        gaps.retain(|gap| !gap["ongoing"].is_string() && gap["backfill"]["state"] != "pending");
+        gaps.retain(|gap| !gap["ongoing"].is_string() && !awaits_rows(gap));
         gaps.iter().map(|gap| gap["id"].as_u64().unwrap()).collect()
     }
 
@@ -190,6 +216,11 @@ fn covers(
 
 /// Returns whether the gap says that the existing rows are sent, or will be.
 fn promises_rows(gap: &Value) -> bool {
-    let state = &gap["backfill"]["state"];
-    state == "pending" || state == "sent"
+    [&gap["backfill"]["state"], &gap["repair"]]
+        .iter()
+        .any(|state| *state == "pending" || *state == "sent")
+}
+
+fn awaits_rows(gap: &Value) -> bool {
+    gap["backfill"]["state"] == "pending" || gap["repair"] == "pending"
 }

@@ -1,13 +1,15 @@
 //! The loss of the simulated slot, and the recovery slot that ends it.
 
+use std::sync::Arc;
+
 use super::state::State;
 use crate::config::PostgresSettings;
 use crate::model::SlotName;
-use crate::relay::WalStore;
-use crate::relay::wal::{Survey, apply_move, record_resumption};
+use crate::relay::wal::{Move, SlotResumption, Survey, apply_move, record_resumption};
+use crate::relay::{Failure, WalStore};
 use crate::simulation::fault::Fault;
 use crate::simulation::milestone::Milestone;
-use crate::source::postgres::{SlotFacts, SlotSession, SourceError};
+use crate::source::postgres::{SlotFacts, SlotServer};
 
 #[derive(Default)]
 pub(super) struct SlotLoss {
@@ -16,7 +18,7 @@ pub(super) struct SlotLoss {
     /// The position of the recovery slot, if it exists.
     pub(super) held: Option<u64>,
     /// Whether the operator has dropped the recovery slot of this loss.
-    is_saving_disk: bool,
+    pub(super) is_saving_disk: bool,
     /// The position of the standby's copy of a slot that was moved back, until the slot has passed it.
     pub(super) on_standby: Option<u64>,
 }
@@ -56,6 +58,16 @@ impl State {
         };
         self.world.on_effect("database", Fault::LostSlot);
         true
+    }
+
+    /// Loses the recovery slot in a failover, unless the standby has a copy.
+    pub(super) fn lose_recovery_slot(&mut self) {
+        self.loss.is_saving_disk = false;
+        if !self.has_slot && self.loss.held.is_some() && fastrand::bool() {
+            self.loss.since = self.loss.held.take();
+            self.world
+                .on_reached("database", Milestone::LostRecoverySlot);
+        }
     }
 
     fn remove_slot(&mut self) {
@@ -147,16 +159,25 @@ impl State {
 
 /// Does what `outboxd setup --apply --resume` does.
 pub(super) async fn resume(
-    session: &dyn SlotSession,
+    servers: Arc<dyn SlotServer>,
     config: &PostgresSettings,
-) -> Result<(), SourceError> {
+) -> Result<(), Failure> {
     let source = &config.source;
+    let session = &*servers.connect(source, None).await?;
     session.claim_slot(&source.slot).await?;
     let facts = session.facts(source).await?;
     let survey = Survey::for_command(session, &WalStore::for_command(config), facts).await?;
-    let moves = survey.situation.resumption().unwrap_or_default();
+    let mut moves = survey.situation.resumption().unwrap_or_default();
 
-    record_resumption(session, &survey, moves).await;
+    if let Some(Move::ResumeFromRecovery | Move::ResumeAtEnd) = moves.first() {
+        let resumption = SlotResumption::find(session, Arc::clone(&servers), &survey);
+        if let Some(resumption) = resumption.await? {
+            resumption.hold(source).await?;
+            resumption.send().await?;
+            moves = &[Move::ResumeFromRecovery];
+        }
+        record_resumption(session, &survey).await;
+    }
     for change in moves {
         apply_move(session, source, *change).await?;
     }

@@ -115,6 +115,10 @@ impl SlotReader for Reader {
         unimplemented!("the simulated server tracks no commit times")
     }
 
+    async fn measure(&self, _: &Table, _: &RowSelection) -> Result<u64> {
+        unimplemented!("the simulated tables have no size")
+    }
+
     async fn prepare_to_hold(&self, _: usize) -> Result<()> {
         Ok(())
     }

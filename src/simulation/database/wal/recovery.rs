@@ -22,7 +22,13 @@ impl State {
         self.timelines.push(TimelineSwitch {
             timeline: self.identity().timeline,
             end: Lsn::new(self.wal_end),
+            current: 0,
         });
+        let current = self.identity().timeline;
+        self.timelines
+            .iter_mut()
+            .for_each(|switch| switch.current = current);
+        self.lose_recovery_slot();
         self.recover();
         self.take_slot_of_standby();
         if has_lost_streamed {

@@ -1,6 +1,6 @@
 //! The WAL, the rows and the slot of the simulated PostgreSQL.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -86,6 +86,8 @@ pub(super) struct State {
     pub(super) advanced_over: Vec<EventNumber>,
     /// The owed rows that a gap has excused. `None` once the operator closes gaps.
     pub(super) in_gaps: Option<Vec<(u32, Row)>>,
+    /// The repairs that have been judged, each by its gap and its position.
+    pub(super) repaired: BTreeSet<String>,
     /// Whether the connector can know that it has had a position.
     pub(super) has_had_position: bool,
     /// The connector on record for the configured slot.
@@ -130,6 +132,7 @@ impl State {
             bypassed: Vec::new(),
             advanced_over: Vec::new(),
             in_gaps: Some(Vec::new()),
+            repaired: BTreeSet::new(),
             has_had_position: options.has_slot,
             owner: None,
             former_slots: Vec::new(),

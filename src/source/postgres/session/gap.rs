@@ -6,7 +6,7 @@ use super::publication::{execute_publication_change, wrap_in_do_block};
 use crate::model::{Predicate, RelationId, Xid};
 use crate::source::postgres::age::age_sql;
 use crate::source::postgres::{APPLICATION_NAME, Database, SourceError, SourceOptions};
-use crate::source::table::{DeliveredRows, RowCondition};
+use crate::source::table::{DeliveredRows, RowCondition, Table};
 
 /// Expands `$1` to the tables and their partitions.
 pub(super) const PARTITIONS: &str = "
@@ -177,4 +177,16 @@ pub(crate) fn written_before(xid: Xid) -> RowCondition {
     let since = xid.written_since_condition();
     let condition = format!("NOT ({since} AND {} < 2147483648)", xid.age_sql());
     RowCondition::Delivered(DeliveredRows(condition))
+}
+
+/// Returns the condition for rows that were written by `xid` or a later transaction, or that follow the
+/// first of those in this column.
+pub(crate) fn written_or_ordered_since(table: &Table, xid: Xid, column: &str) -> RowCondition {
+    let (column, since) = (escape_identifier(column), xid.written_since_condition());
+    // The offset keeps the server from walking through the column's whole index.
+    let first = format!(
+        "SELECT min(value) FROM (SELECT {column} AS value FROM {} WHERE {since} OFFSET 0) AS outboxd_period",
+        table.sql_target()
+    );
+    RowCondition::any_of([since, format!("{column} >= ({first})")].into_iter())
 }

@@ -19,6 +19,8 @@ pub(crate) struct Observation {
     pub(crate) oldest_running: Xid,
     /// The first transaction id that has not been assigned yet.
     pub(crate) next_xid: Xid,
+    /// Whether transaction IDs have wrapped around, so that an old row can look new.
+    pub(crate) has_wrapped: bool,
     pub(crate) log_end: Lsn,
     /// The server's clock, in Unix milliseconds.
     pub(crate) time: i64,
@@ -60,7 +62,7 @@ pub(in crate::source::postgres) enum LastRecovery {
     Unknown,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ObservedSlot {
     pub(crate) confirmed: Lsn,
     pub(crate) catalog_xmin: Option<Xid>,
@@ -281,6 +283,7 @@ impl Database {
         Ok(Observation {
             oldest_running: xid(row.get(0)),
             next_xid: xid(row.get(1)),
+            has_wrapped: row.get::<_, i64>(1) > i64::from(u32::MAX),
             log_end: lsn(2).unwrap_or_default(),
             time: row.get(3),
             recovery_end: match recovery {

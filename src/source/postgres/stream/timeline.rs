@@ -10,6 +10,8 @@ pub(crate) struct TimelineSwitch {
     pub(crate) timeline: u32,
     /// The position up to which the server has that timeline's WAL.
     pub(crate) end: Lsn,
+    /// The server's current timeline.
+    pub(crate) current: u32,
 }
 
 /// Returns the ancestors of the server's current timeline.
@@ -29,16 +31,17 @@ pub(crate) async fn timeline_history(
     let command = format!("TIMELINE_HISTORY {timeline}");
     let row = connection.query_row("reading the timeline history", &command);
     let content = row.await?.into_iter().nth(1).flatten();
-    Ok(parse(&content.unwrap_or_default()))
+    Ok(parse(&content.unwrap_or_default(), timeline))
 }
 
 /// Parses a history file (`readTimeLineHistory`), which can have comments and empty lines.
-fn parse(content: &str) -> Vec<TimelineSwitch> {
+fn parse(content: &str, current: u32) -> Vec<TimelineSwitch> {
     let switch = |line: &str| {
         let mut fields = line.split_whitespace();
         Some(TimelineSwitch {
             timeline: fields.next()?.parse().ok()?,
             end: fields.next()?.parse().ok()?,
+            current,
         })
     };
     content.lines().filter_map(switch).collect()
@@ -52,7 +55,7 @@ mod tests {
     fn history_lists_each_ancestor_with_its_end() {
         let content =
             "1\t0/3000158\tno recovery target specified\n\n# note\n3\t1/A0\tbefore 2026\n";
-        let switches: Vec<_> = parse(content)
+        let switches: Vec<_> = parse(content, 4)
             .iter()
             .map(|it| (it.timeline, it.end.offset()))
             .collect();

@@ -12,7 +12,7 @@ use crate::model::{Lsn, RelationId, Xid, scale_interval};
 use crate::relay::audit::{Assumptions, AuditLimits, MissingEvent, exclude_skipped, id_column};
 use crate::relay::error::Failure;
 use crate::relay::event::ids::IdHash;
-use crate::relay::gaps::ledger::{BackfillState, Gap, GapScope, Skipped};
+use crate::relay::gaps::ledger::{Gap, GapScope, Skipped};
 use crate::relay::gaps::resolve::audit::GapAudit;
 use crate::relay::gaps::resolve::resolver::AuditPermit;
 use crate::relay::gaps::wal::{Gaps, WalStore, may_be_restored};
@@ -145,13 +145,12 @@ impl GapAudit {
         // Any other reason says more. Without one, a new outbox is no cause for a page.
         let blind_spot = find_blind_spot(&database).await?;
         let blind_spot = blind_spot.or_else(|| find_unseen_predecessor(&gap));
-        let is_doubt_unfounded =
-            doubt.is_none() && blind_spot.is_some() && gap.has_backfill(BackfillState::Sent);
+        let is_doubt_unfounded = doubt.is_none() && blind_spot.is_some() && gap.is_paid();
         let doubt = doubt.or(blind_spot).or_else(|| find_restart(&gap, &now));
 
         restrict(&mut rows, range, &gap);
         omit_filtered(&mut rows, &gap, config);
-        if gap.has_backfill(BackfillState::Sent) {
+        if gap.is_paid() {
             // The broker has acknowledged every row that still existed.
             rows.tables.clear();
         }
@@ -239,11 +238,7 @@ impl GapAudit {
 
         // An updated row has left the range of transactions that was compared. A backfill has no range.
         let was_rewritten = Changes::of_gap(gap, &earlier.activity).may_have_rewritten;
-        if self.doubt.is_none()
-            && changes.may_have_rewritten
-            && !was_rewritten
-            && !gap.has_backfill(BackfillState::Sent)
-        {
+        if self.doubt.is_none() && changes.may_have_rewritten && !was_rewritten && !gap.is_paid() {
             self.doubt = Some("rows were updated during the audit".to_owned());
             self.is_provisional = true;
         }
@@ -314,7 +309,7 @@ impl GapAudit {
 /// Returns the doubt that remains about a recreated outbox whose own rows have all been sent.
 fn find_unseen_predecessor(gap: &Gap) -> Option<String> {
     let reason = "an outbox was recreated, and a table that had its name in between would have left no trace";
-    let is_recreated = !gap.recreated.is_empty() && gap.has_backfill(BackfillState::Sent);
+    let is_recreated = !gap.recreated.is_empty() && gap.is_paid();
     is_recreated.then(|| reason.to_owned())
 }
 

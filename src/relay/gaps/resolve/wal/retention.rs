@@ -10,7 +10,7 @@ use crate::config::PostgresSettings;
 use crate::model::{Operations, Xid};
 use crate::relay::audit::AuditLimits;
 use crate::relay::error::Failure;
-use crate::relay::gaps::ledger::{BackfillState, Gap};
+use crate::relay::gaps::ledger::Gap;
 use crate::relay::replay::{Replay, StoredEvents};
 use crate::source::postgres::{Database, TableActivity, written_before};
 use crate::source::table::{OutboxFacts, RowCondition, RowSelection};
@@ -107,7 +107,7 @@ pub(super) async fn find_doubt(
     }
     // The statistics that showed a deletion may since have been reset.
     if let Some(result) = &gap.result
-        && gap.has_backfill(BackfillState::Sent)
+        && gap.is_paid()
     {
         return Ok(Some(result.summary.clone()));
     }

@@ -278,6 +278,7 @@ mod tests {
                 started_at: Some(0),
                 recovery_end: None,
                 is_recovery_unknown: false,
+                has_wrapped: false,
                 timelines: Vec::new(),
                 slot: None,
                 reads,

@@ -47,6 +47,8 @@ pub(crate) struct State {
     pub(crate) place: Place,
     pub(crate) access: Access,
     pub(super) is_marked_in_database: bool,
+    /// Whether the stored position is from this database system.
+    pub(super) is_same_system: bool,
 }
 
 impl State {
@@ -54,6 +56,7 @@ impl State {
     pub(crate) fn in_comment(stored: Stored, source: &SourceOptions) -> Self {
         Self {
             is_marked_in_database: stored.is_marked,
+            is_same_system: true,
             stored,
             place: Place::Publication(source.publication.clone()),
             access: Access::Writable,
@@ -87,10 +90,16 @@ impl State {
             return Stored::default();
         }
 
-        // The topic outlives a database that is rebuilt, so its marker does not hold back a new slot.
-        // Its checkpoint opens a gap instead.
+        // The topic outlives a database that is rebuilt, so its marker holds back a new slot only for the
+        // very tables that were streamed. For others, its checkpoint opens a gap.
         let mut stored = self.stored.clone();
-        stored.is_marked &= stream.slot.is_some() || self.is_marked_in_database;
+        let has_same_tables = stored.gaps.known_tables().is_some_and(|known| {
+            let mut tables = stream.tables.iter();
+            tables.any(|outbox| known.contains_id(outbox.table.id))
+        });
+        stored.is_marked &= stream.slot.is_some()
+            || self.is_marked_in_database
+            || self.is_same_system && has_same_tables;
         stored
     }
 

@@ -45,6 +45,23 @@ impl WalStore {
         Box::pin(self.write(database, Writer::Other, &mut change)).await
     }
 
+    /// Records that a teardown has begun, so that nothing takes the missing slot for an accident. The
+    /// session must have claimed the slot. This adds no record that the teardown has not found.
+    pub(crate) async fn retire(&self, database: &dyn SlotSession) -> Result<(), SourceError> {
+        let comments = self.comments(database).await?;
+        if !self.parts(&comments, self.slot()).0.has_checkpoint() {
+            return Ok(());
+        }
+
+        let mut retire = |stored: &mut Stored| {
+            if let Some(checkpoint) = &mut stored.gaps.checkpoint {
+                checkpoint.is_retired = true;
+            }
+        };
+        let write = Box::pin(self.write(database, Writer::Reader, &mut retire));
+        write.await.map(drop)
+    }
+
     async fn write(
         &self,
         database: &dyn SlotSession,

@@ -39,6 +39,7 @@ impl Tracker {
         let is_due = stored.writer != self.settings.writer
             || record.is_last
             || stored.is_held != self.is_held
+            || stored.timeline != self.timeline
             || self
                 .anchor()
                 .is_some_and(|now| now.reads.since != record.reads.since)
@@ -120,6 +121,8 @@ impl Tracker {
             tables: self.outboxes.known.clone(),
             timeline: self.timeline,
             role: Some(self.settings.role),
+            address: Some(self.settings.address),
+            is_retired: false,
             is_held: self.is_held,
             is_lost: false,
             observed_at: self.observed_at,

@@ -149,7 +149,7 @@ impl Tracker {
     }
 
     /// Returns the position at which the known timeline has ended, if it has.
-    fn fork(&self, now: &Observation) -> Option<Lsn> {
+    pub(in crate::relay::gaps::wal) fn fork(&self, now: &Observation) -> Option<Lsn> {
         let mut switches = now.timelines.iter();
         let switch = switches.find(|switch| Some(switch.timeline) == self.timeline)?;
         Some(switch.end)
@@ -221,7 +221,7 @@ impl Tracker {
             self.rerouted_until = now.log_end.offset();
         }
         if self.fork(now).is_some() {
-            self.timeline = None;
+            self.timeline = now.timelines.last().map(|switch| switch.current);
         }
 
         if self.is_held {

@@ -27,6 +27,7 @@ impl Server {
             started_at: Some(0),
             recovery_end: None,
             is_recovery_unknown: false,
+            has_wrapped: false,
             timelines: Vec::new(),
             slot: Some(ObservedSlot {
                 confirmed: Lsn::new(1000),
@@ -459,6 +460,7 @@ fn slot_that_is_advanced_within_the_wal_that_a_failover_lost_opens_a_gap() {
         server.fail_over();
         // The server has since recovered again, further on.
         server.now.timelines = vec![TimelineSwitch {
+            current: 2,
             timeline: 1,
             end: fork,
         }];

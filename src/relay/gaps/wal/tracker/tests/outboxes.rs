@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::model::Operations;
-use crate::relay::gaps::ledger::{Backfill, BackfillState};
+use crate::relay::gaps::ledger::{Backfill, DebtState};
 
 fn name(tenant: u32) -> TableName {
     TableName {
@@ -137,7 +137,7 @@ fn backfill_accounts_for_its_own_entries_only() {
     let mut process = server.run();
     let backfill = Backfill {
         xid: server.publish(1),
-        state: BackfillState::Sent,
+        state: DebtState::Sent,
     };
     server.stored.gaps.open.push(Gap {
         backfill: Some(backfill),
