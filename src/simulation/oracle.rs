@@ -20,12 +20,9 @@
 //! - What a producer holds, and the limits of each read, stay within the memory budget.
 //! - Within 180 virtual seconds after the faults end, nothing is pending and health is green.
 //!
-//! Two limits of the product, which the manual states, are not tested:
-//!
-//! - After a restore whose traces a later recovery has replaced, a gap counts as covering every earlier
-//!   row of its tables, although only `audit --all` would compare them.
-//! - With exactly-once delivery, no polled row is reset if its mark has missed another row, because
-//!   it could be marked again without being sent.
+//! One limit of the product, which the manual states, is not tested: after a restore whose traces a later
+//! recovery has replaced, a gap counts as covering every earlier row of its tables, although only
+//! `audit --all` would compare them.
 //!
 //! An allowance must apply only to the events that its fault has touched.
 

@@ -23,7 +23,7 @@ use std::any::Any;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-pub(crate) use rows::{RowHistory, RowJournal};
+pub(crate) use rows::{RowHistory, RowJournal, RowMark};
 pub(crate) use start::Guarantee;
 pub(crate) use wal::{Divergence, WalJournal, WalOrigin};
 pub(crate) use writer::{WriterIdentity, namesake_warning};

@@ -20,7 +20,6 @@ use crate::relay::{ProcessMode, RunFailure};
 use crate::simulation::fault::Fault;
 use crate::simulation::link::{Network, Session};
 use crate::simulation::milestone::Milestone;
-use crate::simulation::options::Sink;
 use crate::simulation::oracle::{EventNumber, Row};
 use crate::simulation::process::Process;
 use crate::simulation::world::{World, millis};
@@ -45,9 +44,6 @@ pub(super) struct TableDatabase {
     tables: Vec<MemorySource>,
     /// The part of each open transaction in each table.
     open_transactions: Mutex<BTreeMap<u64, Vec<u64>>>,
-    /// The rows of marks that may have missed another row. Exactly-once delivery may take such a row for
-    /// the missed one if it is reset (see `relay::delivery::exactly_once::rows`).
-    partly_marked: Arc<Mutex<Vec<EventNumber>>>,
     row_faults: Arc<RowFaults>,
 }
 
@@ -66,7 +62,6 @@ impl TableDatabase {
             network: Network::default(),
             tables: (0..options.tables).map(create_table).collect(),
             open_transactions: Mutex::default(),
-            partly_marked: Arc::default(),
             row_faults: Arc::default(),
         }
     }
@@ -196,9 +191,6 @@ impl Database for TableDatabase {
 
         let mut rows = self.rows(fault == Fault::RowReset);
         rows.retain(|row| !self.world.oracle().is_poison(*row));
-        if fault == Fault::RowReset && self.world.options.sink == Sink::ExactlyOnce {
-            rows.retain(|row| !self.partly_marked.lock().contains(row));
-        }
         // A row is most often changed just after it has been written or marked.
         let recent = &rows[rows.len().saturating_sub(fastrand::usize(1..=8))..];
         let Some(&event) = fastrand::choice(recent) else {
@@ -257,7 +249,6 @@ impl PollSource for Client<'_> {
         }
         Ok(Box::new(TableSession {
             session: Session::new(link, Box::new(parts)),
-            partly_marked: Arc::clone(&self.database.partly_marked),
             row_faults: Arc::clone(&self.database.row_faults),
         }))
     }
@@ -272,7 +263,6 @@ type Parts = BTreeMap<RelationId, (MemorySource, Box<dyn PollSession>)>;
 
 struct TableSession {
     session: Session<Parts>,
-    partly_marked: Arc<Mutex<Vec<EventNumber>>>,
     row_faults: Arc<RowFaults>,
 }
 
@@ -366,8 +356,7 @@ macro_rules! poll_session {
 
             async fn mark_delivered(&self, table: &TableMapping, rows: &[RowHandle]) -> Result<u64> {
                 let mark = self.request(id(table), |source, session| {
-                    let checked = self.row_faults.check_write(source, rows.iter().map(RowHandle::id));
-                    checked.inspect_err(|_| self.on_mark_refused(source, rows))?;
+                    self.row_faults.check_write(source, rows.iter().map(RowHandle::id))?;
                     let count = execute(session.mark_delivered(table, rows))?;
                     self.on_marked(source, rows.len());
                     Ok(count)
@@ -497,21 +486,10 @@ impl TableSession {
         ids.iter().filter_map(|id| oracle.find(id)).collect()
     }
 
-    /// The relay marks these rows in parts, but counts the rows that it has missed for all of them.
-    fn on_mark_refused(&self, table: &MemorySource, rows: &[RowHandle]) {
-        let unmarked = table.unmarked_rows().into_iter();
-        let refused = unmarked.filter(|(id, _)| rows.iter().any(|row| row.id() == id));
-        let events = self.events(&Vec::from_iter(refused.map(|(_, event)| event)));
-        self.partly_marked.lock().extend(events);
-    }
-
     /// Has the oracle judge a statement that was to mark this many rows.
     fn on_marked(&self, table: &MemorySource, count: usize) {
         let events = self.events(&table.take_marked());
         let missed = count - events.len();
-        if missed > 0 {
-            self.partly_marked.lock().extend(&events);
-        }
 
         let process = &self.session.link.process;
         self.world()

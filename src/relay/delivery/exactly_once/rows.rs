@@ -11,8 +11,7 @@
 //! 4 bytes of its SHA-256, and the version is the row's `xmin`.
 //!
 //! A row with a UUID is not sent again for a version that was written by a transaction that also
-//! changes the table's columns, or while the row was in flight. If a mark misses such a row, this
-//! covers all rows of that mark, until a read returns none of them.
+//! changes the table's columns, or that its mark is known to have missed.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -72,6 +71,16 @@ pub(crate) enum RowHistory {
     Rewritten,
 }
 
+/// What a mark is known to have done to one of its rows. The database only counts the marked rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RowMark {
+    Made,
+    /// Another session has changed this row, or another one of the same mark.
+    Uncertain,
+    /// Another session has changed this row.
+    Missed,
+}
+
 /// The rows that must not be sent again although they may be pending.
 #[derive(Debug, Default)]
 pub(crate) struct RowJournal {
@@ -79,7 +88,7 @@ pub(crate) struct RowJournal {
     /// were marked, which shows only when the end of the pending rows is reached.
     inherited: HashMap<RowDigest, (usize, Sent)>,
     next_rank: usize,
-    /// The rows of marks that have just missed some. Those are read next, with new versions.
+    /// The rows that a mark has just missed. They are read next, with new versions.
     missed: HashMap<RelationId, HashSet<RowDigest>>,
     /// The rows that have been sent or skipped, and await their marks.
     unmarked: HashMap<RowKey, (RowDigest, Sent)>,
@@ -187,21 +196,24 @@ impl RowJournal {
         }
     }
 
-    /// Records that a mark is durable. If it may have missed the row, because another session has
-    /// rewritten it, the row is recognised when it is read again.
-    pub(crate) fn on_marked(&mut self, table: RelationId, id: &RowId, may_be_pending: bool) {
-        match self.unmarked.remove(&(table, id.clone())) {
-            Some((digest, sent)) if may_be_pending => {
+    /// Records that a mark is durable. A new version of a row that it may have marked is sent again,
+    /// because somebody may have made that row pending on purpose.
+    pub(crate) fn on_marked(&mut self, table: RelationId, id: &RowId, mark: RowMark) {
+        let Some((digest, sent)) = self.unmarked.remove(&(table, id.clone())) else {
+            return;
+        };
+        match mark {
+            RowMark::Made => self.is_position_outdated = true,
+            RowMark::Uncertain => self.inherit(digest, sent),
+            RowMark::Missed => {
                 self.inherit(digest, sent);
                 self.missed.entry(table).or_default().insert(digest);
             }
-            Some(_) => self.is_position_outdated = true,
-            None => {}
         }
     }
 
     /// Records a read of the table in which no row was skipped. The rows that a mark has missed are
-    /// the oldest, so the other rows of that mark are marked.
+    /// the oldest, so any that remain are no longer pending.
     pub(crate) fn on_read_without_skip(&mut self, table: RelationId) {
         self.missed.remove(&table);
     }

@@ -11,7 +11,7 @@ use futures_util::future::maybe_done;
 
 use super::{Marking, PollLoop};
 use crate::clock;
-use crate::relay::delivery::exactly_once::RowJournal;
+use crate::relay::delivery::exactly_once::{RowJournal, RowMark};
 use crate::relay::error::Failure;
 use crate::relay::poll::marking::{MarkOutcome, Marks, write_marks};
 use crate::relay::poll::refused_marks::SentRow;
@@ -197,9 +197,15 @@ impl PollLoop<'_, '_> {
         self.unmarked.on_marked(id, rows);
 
         if let Some(journal) = self.delivery.journal::<RowJournal>() {
-            let has_missed = outcome.count < rows.len() as u64;
+            let mark = if outcome.count >= rows.len() as u64 {
+                RowMark::Made
+            } else if outcome.count == 0 && !outcome.was_repeated {
+                RowMark::Missed
+            } else {
+                RowMark::Uncertain
+            };
             for row in rows {
-                journal.on_marked(id, row.id(), has_missed);
+                journal.on_marked(id, row.id(), mark);
             }
         }
 

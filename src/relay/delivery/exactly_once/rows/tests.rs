@@ -43,7 +43,7 @@ fn position_lists_sent_rows_until_they_are_marked() {
     let mut journal = RowJournal::default();
     send(&mut journal, 1..=4);
     journal.on_last_rejected();
-    journal.on_marked(TABLE, &id(1), false);
+    journal.on_marked(TABLE, &id(1), RowMark::Made);
     // This row is waiting for capacity.
     read(&mut journal, 5);
     assert_eq!(recognised(&mut journal, 1..=5), [2, 3]);
@@ -65,11 +65,19 @@ fn inherited_rows_survive_restarts_until_all_pending_rows_were_read() {
 fn row_that_its_mark_has_missed_is_recognised_when_it_is_read_again() {
     let mut journal = RowJournal::default();
     send(&mut journal, 1..=2);
-    journal.on_marked(TABLE, &id(1), true);
-    journal.on_marked(TABLE, &id(2), true);
+    journal.on_marked(TABLE, &id(1), RowMark::Missed);
+    journal.on_marked(TABLE, &id(2), RowMark::Missed);
     assert_eq!(history(&mut journal, 2, 701), RowHistory::Committed);
     journal.on_read_without_skip(TABLE);
     assert_eq!(history(&mut journal, 1, 702), RowHistory::Rewritten);
+}
+
+#[test]
+fn row_that_may_have_been_marked_and_reset_is_sent_again() {
+    let mut journal = RowJournal::default();
+    send(&mut journal, [1]);
+    journal.on_marked(TABLE, &id(1), RowMark::Uncertain);
+    assert_eq!(history(&mut journal, 1, 701), RowHistory::Rewritten);
 }
 
 #[test]
@@ -100,9 +108,9 @@ fn position_is_outdated_once_a_listed_row_is_known_to_be_marked() {
     let mut journal = RowJournal::default();
     send(&mut journal, 1..=2);
     journal.on_caught_up();
-    journal.on_marked(TABLE, &id(1), true);
+    journal.on_marked(TABLE, &id(1), RowMark::Missed);
     assert!(!journal.is_position_outdated());
-    journal.on_marked(TABLE, &id(2), false);
+    journal.on_marked(TABLE, &id(2), RowMark::Made);
     assert!(journal.is_position_outdated());
     assert_eq!(recognised(&mut journal, 1..=2), [1]);
     assert!(!journal.is_position_outdated());
