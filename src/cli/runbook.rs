@@ -139,7 +139,7 @@ mod tests {
                 "`outboxd runbook gap#republish-events`",
             ),
             ("../start/from-debezium.md", "`outboxd runbook debezium`"),
-            ("../concepts/gaps.md#dumps", "docs/concepts/gaps.md#dumps"),
+            ("../operate/state.md#dumps", "docs/operate/state.md#dumps"),
             ("https://example.com/a", "https://example.com/a"),
         ] {
             assert_eq!(describe_link(page, link), expected);

@@ -152,7 +152,7 @@ causes! {
     /// A table that is neither listed nor ignored receives inserts, and inherits from an outbox or has
     /// nearly a listed name. Delivery continues.
     TableUnlisted: "table_unlisted", Page, Some("poison-event#a-table-is-unusable");
-    /// The slot was created after the position of a holding slot or a recovery slot, which may
+    /// The slot was created after the position of a holding slot, which may
     /// have the only copy of some events. Delivery continues.
     HoldingSlotLeft: "holding_slot_left", Page, None;
     /// The brokers have deleted records of the topic that stores the connectors or a position.

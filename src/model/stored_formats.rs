@@ -8,8 +8,9 @@ use serde_json::Value;
 
 const DIRECTORY: &str = "tests/it/compatibility/stored_formats";
 
-/// The one field of the samples that nothing reads, and that is dropped when the state is written.
-const UNUSED_FIELD: &str = "$.checkpoint.final_position";
+/// The fields of the samples that nothing reads, and that are dropped when the state is written. The last two
+/// served only to merge stores.
+const UNUSED_FIELDS: [&str; 3] = ["$.checkpoint.final_position", "$.taken", "$.seen"];
 
 /// Returns the text of a sample. A sample has every field of its format, and is never edited.
 pub(crate) fn read_sample(name: &str) -> String {
@@ -26,7 +27,7 @@ pub(crate) fn assert_preserved(stored: &str, rewritten: &str) {
 }
 
 fn assert_contained(stored: &Value, rewritten: &Value, path: &str) {
-    if path == UNUSED_FIELD {
+    if UNUSED_FIELDS.contains(&path) {
         return;
     }
 

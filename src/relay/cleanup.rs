@@ -204,7 +204,7 @@ impl CleanupTask {
                 let started_at = clock::now();
                 self.require_no_gap()?;
                 let deleted = batch_deleter.delete_verified_rows(&records).await?;
-                self.gaps.on_cleanup(deleted);
+                self.gaps.on_cleanup(&deleted);
                 // Sleep for as long as the deletion took, to leave capacity for other clients.
                 sleep(clock::elapsed(started_at)).await;
             }

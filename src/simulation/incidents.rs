@@ -180,7 +180,7 @@ impl Scenario {
             }
         }
         sleep(millis(10..=300)).await;
-        // A standby that takes over at once would not notice the loss (docs/concepts/gaps.md, "Limits").
+        // A standby that takes over at once would not notice the loss (docs/reference/gaps.md, "Limits").
         if self.replicas.iter().all(|it| it.instance().is_none()) && !self.is_skipping.get() {
             self.database.inject(Fault::LostPosition);
         }

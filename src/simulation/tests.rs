@@ -89,6 +89,8 @@ fn seeded_faults_violate_no_promise() {
 
     let mut unreached = Milestone::ALL.to_vec();
     unreached.retain(|milestone| !summary.milestones.contains_key(milestone));
+    // A repair is too short for that. `repairs` has the test.
+    unreached.retain(|milestone| *milestone != Milestone::LostRecoverySlot);
     assert_eq!(unreached, [], "no seed reached these states");
 }
 

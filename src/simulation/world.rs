@@ -143,7 +143,7 @@ impl World {
     }
 
     /// Returns whether the run has reached this state.
-    fn has_reached(&self, milestone: Milestone) -> bool {
+    pub(super) fn has_reached(&self, milestone: Milestone) -> bool {
         self.outcome.lock().milestones.contains(&milestone)
     }
 

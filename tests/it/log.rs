@@ -47,6 +47,7 @@ mod slot_conversion;
 mod slot_creation;
 mod slot_moves;
 mod slot_options;
+pub(crate) mod slot_repair;
 mod snapshot;
 mod standbys;
 mod takeover;

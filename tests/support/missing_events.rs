@@ -15,7 +15,9 @@ const UNKNOWN: &str = "Events may be missing in gap ";
 
 /// Returns whether a log line reports that events are missing, may be missing or are not missing.
 pub fn is_missing_events_message(line: &str) -> bool {
-    reports_loss(line) || line.contains(" closed: no event is missing")
+    reports_loss(line)
+        || line.contains(" closed: no event is missing")
+        || line.contains(" is repaired (")
 }
 
 /// Returns whether the text reports that events are missing or may be missing.
@@ -76,22 +78,12 @@ pub fn run_as_printed(command: &str) -> CommandOutput {
     CommandOutput::from_output(output.expect("run sh"))
 }
 
-/// Completes a repair, given the output of its `audit --gap`. PostgreSQL 14 cannot prove one, so the
-/// gap is then closed as that output says, and the result of that command is returned.
-pub fn finish_repair(audit: CommandOutput) -> CommandOutput {
-    let advice = audit.stdout.split_once("PostgreSQL 14 does not count");
-    match advice.and_then(|(_, advice)| advice.rsplit_once("run: outboxd ")) {
-        Some((_, close)) => run_as_printed(close.trim()),
-        None => audit,
-    }
-}
-
 /// Runs a suggested replay command.
 ///
 /// # Errors
 /// Returns the command's output if it fails to send all events.
 pub fn replay(command: &str) -> Result<(), String> {
-    let output = finish_repair(run_as_printed(command));
+    let output = run_as_printed(command);
     match output.code {
         0 => Ok(()),
         _ => Err(format!("{command}: {output}")),
@@ -136,9 +128,9 @@ impl OpenGap {
         run_as_printed(command.expect("the description should suggest a command"))
     }
 
-    /// Runs that command, and asserts that the gap is then [closed](finish_repair).
+    /// Runs that command, and asserts that the gap is then closed.
     pub fn repair(&self) {
-        finish_repair(self.run_command()).assert_exit(0, &[]);
+        self.run_command().assert_exit(0, &[]);
     }
 }
 

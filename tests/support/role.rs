@@ -21,7 +21,7 @@ pub enum Role {
 }
 
 impl Role {
-    const ALL: [Self; 3] = [Self::Owner, Self::WithTopic, Self::WithEmptyPublication];
+    pub const ALL: [Self; 3] = [Self::Owner, Self::WithTopic, Self::WithEmptyPublication];
 
     /// Returns the role of a numbered case. Consecutive cases have different ones.
     pub fn for_case(number: u64) -> Self {

@@ -44,10 +44,13 @@ pub(super) fn resolve(
             let mapping = mapping::options(reader, database, polling.iter().flatten().next());
             let cleanup_after = cleanup::retention(reader);
             let snapshot_filter = mapping::snapshot_filter(reader, database);
-            let repairs_slot = reader.choice(
-                "outboxd.on.lost.slot",
-                &[("repair", Ok(true)), ("wait", Ok(false))],
-            );
+            let repairs_slot = match polling {
+                Some(Some(_)) => Some(false),
+                _ => reader.choice(
+                    "outboxd.on.lost.slot",
+                    &[("repair", Ok(true)), ("wait", Ok(false))],
+                ),
+            };
             let options = source::options(reader, has_messages)?;
             Connector::Postgres(ConnectorSettings {
                 source: Mapped { options, mapping },

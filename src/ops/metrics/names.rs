@@ -176,7 +176,7 @@ metrics! {
             /// If it is much larger than the confirmed lag, a session has a long-running
             /// transaction, which `SELECT pid, xact_start, query FROM pg_stat_activity ORDER BY
             /// xact_start` finds.
-            SLOT_RETAINED_WAL = gauge("outboxd_slot_retained_wal_bytes", Unit::Bytes, "WAL that the server retains for the slot (restart_lsn), or for its recovery slot after a loss");
+            SLOT_RETAINED_WAL = gauge("outboxd_slot_retained_wal_bytes", Unit::Bytes, "WAL that the server retains for the slot (restart_lsn), or for its holding slot after a loss");
             SLOT_CONFIRMED_LAG = gauge("outboxd_slot_confirmed_lag_bytes", Unit::Bytes, "WAL written after the slot's confirmed position");
             SLOT_SAFE_WAL = gauge("outboxd_slot_safe_wal_size_bytes", Unit::Bytes, "WAL that can be written before the slot may be invalidated; NaN if max_slot_wal_keep_size is not set");
             SLOT_WAL_LIMIT = gauge("outboxd_slot_wal_limit_bytes", Unit::Bytes, "Maximum WAL that a slot may retain (max_slot_wal_keep_size); NaN if unlimited");

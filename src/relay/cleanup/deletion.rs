@@ -12,6 +12,7 @@ use crate::model::RelationId;
 use crate::relay::audit::proof::{Digest, Evidence};
 use crate::relay::error::Failure;
 use crate::relay::event::{ChangeReader, RecordDecoder, event_from_row, selected};
+use crate::relay::gaps::ledger::RowTrace;
 use crate::sink::ConsumedRecord;
 use crate::source::postgres::{SlotSession, TupleVersion};
 use crate::source::table::StoredRow;
@@ -57,6 +58,7 @@ struct Candidate {
     version: TupleVersion,
     topic: String,
     fingerprint: RecordFingerprint,
+    trace: RowTrace,
 }
 
 impl Batcher {
@@ -133,8 +135,7 @@ impl<'a> Deleter<'a> {
     pub(super) async fn delete_verified_rows(
         &mut self,
         records: &RecordBatch,
-    ) -> Result<u64, Failure> {
-        let mut total = 0;
+    ) -> Result<Vec<RowTrace>, Failure> {
         let rows = self.find_candidates(records).await?;
         let fingerprints = rows.iter().map(|row| &row.fingerprint);
         let verdicts = verify_rows(&records.fingerprints, fingerprints);
@@ -155,9 +156,8 @@ impl<'a> Deleter<'a> {
                 .await?;
             table.metrics.record_deleted(deleted);
             table.has_deletions |= deleted > 0;
-            total += deleted;
         }
-        Ok(total)
+        Ok(verified.iter().map(|row| row.trace).collect())
     }
 
     /// Logs the rows that were kept since the last report.
@@ -235,6 +235,7 @@ fn to_candidate(
 ) -> Option<Candidate> {
     let event = event_from_row(table, row).ok()?;
     let (id, _) = translator.identify(&event)?;
+    let trace = RowTrace::new(translator.outbox_name(table).ok()??, id.as_bytes());
     let position = Position::outside_wal();
     let translated = match translator.translate_as(Form::Readable, &event, position) {
         Err(TranslationFailure::Unresolved(schema)) => {
@@ -259,5 +260,6 @@ fn to_candidate(
         version,
         topic: record.topic.to_owned(),
         fingerprint,
+        trace,
     })
 }

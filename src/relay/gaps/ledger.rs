@@ -7,11 +7,13 @@
 //! - `coverage` knows the outboxes that a position covers.
 //! - `owed_rows` remembers the size of an unfinished snapshot.
 //! - `signatures` recognises changed settings.
+//! - `witnesses` identifies the last delivered rows.
 
 mod coverage;
 mod gap;
 mod owed_rows;
 mod signatures;
+mod witnesses;
 
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +21,7 @@ pub(crate) use coverage::{KnownTables, OutboxOrigin};
 pub(crate) use gap::{AuditResult, Backfill, DebtState, Gap, GapBoundary, GapKind, GapScope};
 pub(crate) use owed_rows::OwedRows;
 pub(crate) use signatures::{MIXED_ROUTING, address_hash, routing_hash, selection_hash};
+pub(crate) use witnesses::{RowTrace, Witness, Witnesses};
 
 use crate::config::Settings;
 use crate::model::{GapView, RowChecksum, TableName, Xid};

@@ -49,7 +49,9 @@ use crate::config::PostgresSettings;
 use crate::model::{Begin, Cause, Lsn, Xid, short_digest};
 use crate::ops::ConnectorStatus;
 use crate::relay::event::ids::IdHash;
-use crate::relay::gaps::ledger::{Skipped, address_hash, routing_hash, selection_hash};
+use crate::relay::gaps::ledger::{
+    RowTrace, Skipped, Witness, address_hash, routing_hash, selection_hash,
+};
 use crate::source::postgres::{SlotServer, SlotSession, SnapshotMode, SourceError, SourceOptions};
 use tracker::{Occasion, Tracker, TrackerSettings};
 
@@ -227,8 +229,10 @@ impl Gaps {
     }
 
     /// Records a streamed event of this transaction.
-    pub(in crate::relay) fn on_event(&self, transaction: Begin, event: IdHash) {
+    pub(in crate::relay) fn on_event(&self, transaction: Begin, event: IdHash, trace: RowTrace) {
         let mut tracker = self.tracker();
+        let xid = transaction.xid;
+        tracker.on_row(Witness { trace, xid });
         tracker.streamed.push(transaction.final_lsn, event);
         if transaction.xid != Xid::NONE {
             tracker.first_xid.get_or_insert(transaction.xid);

@@ -31,8 +31,8 @@ pub(crate) enum Step {
     ContinuePublication,
     /// Lets gap detection see the server, and learns the slot's history from it.
     ReviewHistory,
-    /// Decides about the rows from before a slot that has no reader on record. It changes nothing, but reads
-    /// the topics, so only some commands take it.
+    /// Decides about the rows from before a slot, or a missing one, that has no reader on record. It changes
+    /// nothing, but reads the topics, so only some commands take it.
     JudgeOlderRows,
     /// Stores the gap that ends at the recovery slot's position.
     StoreLoss,
@@ -252,7 +252,7 @@ impl Situation {
             ),
             (is_unrecorded && record.is_marked, Step::Try(Trial::SlotAge)),
             (
-                self.may_owe_older_rows() && self.obstacle().is_none(),
+                (self.may_owe_older_rows() || self.may_hide_loss()) && self.obstacle().is_none(),
                 Step::JudgeOlderRows,
             ),
             (
@@ -341,6 +341,16 @@ impl Situation {
             || answers.has_former_slot
             || answers.has_former_publication;
         self.takes_snapshot && answers.is_unread && !answers.has_unreadable_changes && !has_past
+    }
+
+    /// Returns whether a first start would leave out rows, although it cannot be told from a lost slot.
+    fn may_hide_loss(&self) -> bool {
+        let is_new = self.slots.holding.exists() || self.awaits_table || !self.has_publication;
+        self.lacks_store
+            && self.is_first_start_due()
+            && !self.takes_snapshot
+            && !self.drops_slot_on_stop
+            && !is_new
     }
 
     /// Returns whether the existing rows must be sent although the configured slot exists. Such a snapshot

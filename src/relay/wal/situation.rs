@@ -25,6 +25,8 @@ pub(crate) struct Situation {
 
     /// Whether the store cannot be read at the moment, so that the next fields may be incomplete.
     pub(crate) is_store_unavailable: bool,
+    /// Whether the connector has no store, or may not use it.
+    pub(crate) lacks_store: bool,
     pub(crate) record: Record,
     pub(crate) history: History,
     pub(crate) answers: Answers,

@@ -109,6 +109,7 @@ impl Survey {
             checklist: checklist.fitness(),
             awaits_table: awaited.is_some(),
             is_store_unavailable: state.is_unavailable(),
+            lacks_store: !state.is_writable() && !state.is_unavailable(),
             record: Record {
                 was_in_use: slot_use.expects_slot(&stored, source),
                 was_seen_in_use: slot_use == SlotUse::InThisProcess,
@@ -195,6 +196,8 @@ impl Survey {
 
     pub(in crate::relay) fn set_older_rows(&mut self, verdict: OlderRowsVerdict) {
         self.situation.answers.older_rows = verdict.rows;
+        self.situation.record.was_in_use |= verdict.shows_lost_slot;
+        self.situation.history.may_be_same_system |= verdict.shows_lost_slot;
         self.older_rows_finding = verdict.finding;
     }
 

@@ -1,11 +1,11 @@
 //! A lost slot's rows, which are sent before any later event. The oracle checks that none is overtaken.
 
+use std::cell::Cell;
 use std::rc::Rc;
 
 use super::script::{AT_LEAST_ONCE, deleted, oversized, seconds};
 use super::stores::{WITH_EMPTY_PUBLICATION, WITH_TOPIC};
 use super::{check, event};
-use crate::model::Cause;
 use crate::simulation::fault::Fault;
 use crate::simulation::milestone::Milestone;
 use crate::simulation::options::{Options, Sink, Source};
@@ -67,6 +67,7 @@ fn failover_is_repaired_in_every_store_and_sink() {
 #[test]
 fn repair_can_be_interrupted_at_any_step_by_a_kill_and_another_failover() {
     for options in [OWNER, WITH_TOPIC] {
+        let second_losses = Cell::new(0);
         for steps in 0..160 {
             check(options, FAULTS, async |run| {
                 lose_slot(&run).await;
@@ -79,8 +80,12 @@ fn repair_can_be_interrupted_at_any_step_by_a_kill_and_another_failover() {
                     run.database.lose_slot(true);
                 }
                 assert_repaired(&run).await;
+
+                let is_lost = run.world.has_reached(Milestone::LostRecoverySlot);
+                second_losses.update(|count| count + usize::from(is_lost));
             });
         }
+        assert_ne!(second_losses.get(), 0);
     }
 }
 
@@ -100,7 +105,7 @@ fn dropped_slot_and_exactly_once_delivery_wait_for_the_command() {
             run.commit_each(&[event("a"), event("b")]).await;
 
             run.start(0);
-            run.wait_for_cause(Cause::PositionLost).await;
+            run.wait_for_milestone(Milestone::RecoverySlot).await;
             run.commit(&[event("c")]).await;
             seconds(120).await;
             assert_eq!(run.stored("claims"), [0]);

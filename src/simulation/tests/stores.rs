@@ -6,6 +6,7 @@ use super::script::{deleted, in_second_table, seconds};
 use super::{check, event};
 use crate::model::Cause;
 use crate::simulation::fault::Fault;
+use crate::simulation::milestone::Milestone;
 use crate::simulation::options::{Listing, Options, Sink, Source};
 use crate::simulation::scenario::Scenario;
 
@@ -133,6 +134,7 @@ fn topic_that_takes_no_writes_does_not_let_a_loss_grow() {
         seconds(60).await;
 
         run.broker.lock().rejects_offsets = false;
+        run.resume_slot().await;
         run.finish().await;
         assert_eq!(run.stored("claims"), [0, 2]);
         assert_eq!(run.database.definite_gaps(), 1);
@@ -140,21 +142,22 @@ fn topic_that_takes_no_writes_does_not_let_a_loss_grow() {
 }
 
 #[test]
-fn new_owner_finishes_the_snapshot_that_replaces_a_lost_slot() {
+fn new_owner_takes_no_snapshot_for_a_slot_that_only_the_topic_knows() {
     let options = Options {
         has_snapshot: true,
         ..WITH_TOPIC
     };
-    check(options, &[Fault::Crash], async |run| {
+    check(options, &[], async |run| {
         lose_event(&run, Fault::LostSlot).await;
         run.database.inject(Fault::NewOwner);
 
-        run.remove_topic("claims");
         run.start(0);
-        seconds(5).await;
-        run.crash().await;
+        run.wait_for_milestone(Milestone::RecoverySlot).await;
+        run.commit(&[deleted("c")]).await;
+        seconds(30).await;
+        assert_eq!(run.stored("claims"), [0]);
 
-        run.create_topic("claims");
+        run.resume_slot().await;
         run.finish().await;
         assert_eq!(run.database.definite_gaps(), 1);
     });
@@ -178,7 +181,7 @@ fn new_owner_notices_a_loss_that_only_the_unavailable_topic_shows() {
 
 /// The comment is older than the topic, which alone shows that the slot has passed the second table's event.
 #[test]
-fn table_that_was_unlisted_under_another_role_gets_its_gap_once_the_topic_is_read() {
+fn table_that_was_unlisted_under_another_role_is_audited_although_the_topic_is_down() {
     let options = Options {
         owns_publication: true,
         tables: 2,
@@ -210,7 +213,7 @@ fn table_that_was_unlisted_under_another_role_gets_its_gap_once_the_topic_is_rea
 
         run.set_store_down(false);
         run.finish().await;
-        assert_eq!(run.database.definite_gaps(), 1);
+        assert_eq!(run.database.ended_gaps().len(), 1);
     });
 }
 
@@ -241,14 +244,13 @@ fn table_that_only_another_role_has_streamed_is_not_taken_for_a_new_one() {
         run.commit(&[in_second_table("c")]).await;
         seconds(30).await;
         run.stop().await;
-        let earlier_gaps = run.database.definite_gaps();
 
         run.list(Listing::Both);
         run.start(0);
         seconds(30).await;
         run.set_store_down(false);
         run.finish().await;
-        assert_eq!(run.database.definite_gaps(), earlier_gaps + 1);
+        assert_eq!(run.stored("claims"), [0, 1, 2]);
     });
 }
 
@@ -286,7 +288,6 @@ fn paused_process_reads_the_topic_again_before_it_takes_a_table_for_a_new_one() 
         run.commit(&[in_second_table("c")]).await;
         seconds(30).await;
         run.stop_replica(1).await;
-        let earlier_gaps = run.database.definite_gaps();
 
         run.list(Listing::Both);
         run.instance().status.request_pause(false);
@@ -295,7 +296,7 @@ fn paused_process_reads_the_topic_again_before_it_takes_a_table_for_a_new_one() 
         seconds(30).await;
         run.start(1);
         run.finish().await;
-        assert_eq!(run.database.definite_gaps(), earlier_gaps + 1);
+        assert_eq!(run.stored("claims"), [0, 1, 2]);
     });
 }
 
@@ -344,10 +345,10 @@ fn paused_process_whose_role_has_become_an_owner_reads_the_topic_again() {
     });
 }
 
-/// The process has created the new slot, but has not stored its gap. The promoted server's statistics
+/// No process has read the new slot. The promoted server's statistics
 /// cannot tell that slot from one which a killed process has read.
 #[test]
-fn slot_that_a_start_has_replaced_gets_its_gap_after_a_crash_and_a_failover() {
+fn replaced_slot_keeps_its_gap_after_a_crash_and_a_failover() {
     for has_snapshot in [false, true] {
         let options = Options {
             has_snapshot,
@@ -360,9 +361,7 @@ fn slot_that_a_start_has_replaced_gets_its_gap_after_a_crash_and_a_failover() {
             run.database.inject(Fault::LostSlot);
             run.commit(&[deleted("b")]).await;
 
-            let has_slot = || !run.database.is_slot_lost() && run.database.pending().is_empty();
-            run.catch("the slot exists", has_slot).await;
-            run.crash().await;
+            run.resume_slot().await;
             run.database.inject(Fault::Failover);
 
             run.finish().await;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
-use crate::support::services::{Services, postgres_version};
+use crate::support::services::Services;
 use crate::support::topic;
 
 /// Returns the event IDs in the topic, in order.
@@ -27,12 +27,6 @@ async fn insert_events(database: &TestDatabase, count: usize) {
         .await;
 }
 
-/// Returns the exit code of an audit after a gap. PostgreSQL 14 cannot prove that no row was
-/// deleted, so the gap stays open.
-fn exit_code_after_gap() -> i32 {
-    i32::from(postgres_version() < 15)
-}
-
 /// Asserts that `audit --send` lists `missing` events and sends no others.
 async fn assert_sends_only_missing(database: &TestDatabase, setup: &Setup, missing: usize) {
     let before = topic_event_ids(database);
@@ -47,12 +41,9 @@ async fn assert_sends_only_missing(database: &TestDatabase, setup: &Setup, missi
     let arguments = ["--all", "--send", "--ids-to", ids_file.to_str().unwrap()];
     let count_line = format!("missing        {missing}\n");
     let output = setup.run_command("audit", &arguments);
-    output.assert_exit(
-        exit_code_after_gap(),
-        &[&count_line, &expected[0], "acknowledged"],
-    );
+    output.assert_exit(0, &[&count_line, &expected[0], "acknowledged"]);
     let gaps = setup.run_subcommand(&["gaps", "list"], &[]);
-    gaps.assert_exit(exit_code_after_gap(), &[]);
+    gaps.assert_exit(0, &[]);
 
     let listed = std::fs::read_to_string(&ids_file).unwrap();
     std::fs::remove_file(&ids_file).unwrap();
@@ -121,10 +112,9 @@ async fn audit_sends_exactly_the_missing_events() {
 
     // Events that are still pending in the slot are not reported as missing.
     insert_events(&database, 5).await;
-    setup.run_command("audit", &["--all"]).assert_exit(
-        exit_code_after_gap(),
-        &["pending        5\n", "missing        0\n"],
-    );
+    setup
+        .run_command("audit", &["--all"])
+        .assert_exit(0, &["pending        5\n", "missing        0\n"]);
 
     // Many scattered events are withheld. This comes last, because every audit reads all rows.
     let withhold = (

@@ -5,6 +5,7 @@
 //!
 //! `OUTBOXD_TEST_PREVIOUS_BINARY` names that binary, which `.ci/scheduled upgrade` builds.
 
+mod lost_slot;
 mod snapshots;
 
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! A switchover with a slot that Patroni only ignores. The loss must be short, and in a stored gap.
+//! A switchover with a slot that Patroni only ignores. It must need no person, and lose only deleted rows.
 
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
@@ -12,23 +12,15 @@ use super::site::Site;
 
 /// The longest time of writes that may be missing.
 const MAX_LOSS: Duration = Duration::from_secs(10);
-/// The load of 30 s, so that a loss that grows until the person comes exceeds that limit.
-const UNATTENDED_EVENTS: usize = 300;
 /// How much later than the server the application may learn of a commit.
 const RESPONSE_TIME: Duration = Duration::from_millis(100);
-const RESUMPTION: &str = "ran setup --resume";
 
 pub async fn switch_over_without_copy(site: &mut Site) {
     site.database.remove_slot_copy().await;
     site.database.promote_standby().await;
-    site.application.wait_for_writes(UNATTENDED_EVENTS).await;
-
-    site.count_intervention(RESUMPTION);
-    let output = site.workers.replicas[0].run_command(&["setup", "--apply", "--resume"]);
-    assert!(output.status.success(), "{output:?}");
 }
 
-/// Judges the step, whose row has a loss, a page and a person by design.
+/// Judges the step, whose row has a page by design, because one outbox deletes its rows.
 pub fn assert_loss_is_bounded(site: &Site, row: &Row) {
     // A new process knows only what is stored.
     let output = site.workers.replicas[0].run_command(&["gaps", "list"]);
@@ -40,6 +32,8 @@ pub fn assert_loss_is_bounded(site: &Site, row: &Row) {
     let journal = site.application.journal();
     let missing = site.missing_events();
     for &id in &missing {
+        let has_row = site.oracle.events[id - 1].has_row;
+        assert!(!has_row, "event {id} is missing, although its row is kept");
         let commit = journal.commit_time(id);
         let is_covered = periods.iter().any(|period| period.contains(&commit));
         assert!(is_covered, "no gap covers event {id}, of {commit:?}");
@@ -52,10 +46,11 @@ pub fn assert_loss_is_bounded(site: &Site, row: &Row) {
     }
 
     let reports = &row.alerts_and_crashes;
-    assert!(reports.iter().any(|report| report.contains("(page")));
+    assert!(reports.contains("GapOpen (page)"), "{reports:?}");
     assert!(!reports.iter().any(|report| report.contains("ended with")));
-    assert_eq!(row.interventions, [RESUMPTION]);
+    assert!(row.interventions.is_empty());
     assert_eq!(row.tally.out_of_order, 0);
+    assert_eq!(site.oracle.count_keys_that_end_on_a_copy(), 0);
 }
 
 /// Returns the period between a line's first two times.

@@ -6,7 +6,7 @@ use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, Producer};
 
 use super::fixture::{Outbox, Source, crash_after_commit};
-use crate::support::missing_events::{finish_repair, wait_for_open_gap, wait_until_gaps_close};
+use crate::support::missing_events::{wait_for_open_gap, wait_until_gaps_close};
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 use crate::support::topic::isolation::{self, Isolation};
@@ -125,7 +125,7 @@ async fn gap_counts_events_with_only_aborted_records_as_missing() {
     let mut outboxd = setup.start().await;
     let gap = wait_for_open_gap(&outboxd, "missing").await;
     assert_eq!(gap.missing, 4, "{gap:?}");
-    let audit = finish_repair(setup.run_command("audit", &["--gap", &gap.id, "--send"]));
+    let audit = setup.run_command("audit", &["--gap", &gap.id, "--send"]);
     audit.assert_exit(0, &[]);
     wait_until_gaps_close(&outboxd).await;
     outbox.assert_delivered_once("claim").await;

@@ -163,11 +163,9 @@ async fn dropped_recovery_slot_is_not_created_again() {
     assert_refused(&setup, "is missing too");
     assert_eq!(slots(&database).await, None);
 
-    resume(&setup).assert_exit(0, &["no position was held"]);
+    resume(&setup).assert_exit(0, &["at the held position"]);
     assert_only_failover_slot(&database, &database.name).await;
-    let mut outboxd = setup.start().await;
-    outboxd.wait_for_log("was moved or recreated").await;
-    assert_eq!(outboxd.stop().await, 0);
+    assert_eq!(setup.start().await.stop().await, 0);
 
     // The next loss is a new incident.
     drop_slot(&database, &database.name).await;
@@ -201,18 +199,13 @@ async fn no_position_is_held_on_another_system() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_position_is_held_while_paused_or_after_a_teardown() {
+async fn no_position_is_held_after_a_teardown() {
     let (database, setup, outboxd) = Setup::start_with_one_event().await;
     let name = &database.name;
     outboxd.send_control("pause").await;
     outboxd.wait_for_state(State::Paused).await;
-    drop_slot(&database, name).await;
-    outboxd
-        .wait_for_problem("position_lost", "does not exist")
-        .await;
-    assert_eq!(slots(&database).await, None);
-
     database.execute(&format!("DROP PUBLICATION {name}")).await;
+    drop_slot(&database, name).await;
     outboxd.send_control("resume").await;
     outboxd.wait_for_state(State::Failed).await;
     assert_resume_fails(&setup, 3, "does not exist");
@@ -315,6 +308,7 @@ async fn position_is_held_after_a_failover_and_on_a_primary_that_has_moved() {
     let proxy = Proxy::with_postgres_target(postgres.port()).await;
     let mut setup = Setup::new(&database);
     setup.use_database_proxy(&proxy);
+    setup.set("outboxd.on.lost.slot", "wait");
     let mut outboxd = setup.start().await;
 
     postgres.fail_over_to_standby(&[], &[]).await;
@@ -464,9 +458,8 @@ async fn position_is_held_while_the_store_is_unavailable() {
     wait_for_detail(&outboxd, "position_lost", "holds every event").await;
     resume(&setup).assert_exit(0, &["at the held position"]);
     assert_eq!(keys_until(&database, "held").await, ["held"]);
-    setup
-        .run_subcommand(&["gaps", "list"], &[])
-        .assert_exit(1, &["was lost between"]);
+    let gaps = setup.run_subcommand(&["gaps", "list"], &[]);
+    assert!(gaps.stdout.contains("was lost between"), "{gaps}");
 }
 
 /// After the crash, the new slot looks like one that the killed process has read. The recovery slot is
@@ -564,7 +557,7 @@ async fn state_in_a_topic_allows_the_command_and_a_rebuilt_database() {
     setup.set("offsets.storage.topic", &format!("{name}-offsets"));
     assert_eq!(setup.start().await.stop().await, 0);
     drop_slot(&database, name).await;
-    resume(&setup).assert_exit(0, &["no position was held"]);
+    resume(&setup).assert_exit(0, &["at the held position"]);
 
     let mut outboxd = setup.start().await;
     drop_slot(&database, name).await;

@@ -31,7 +31,7 @@ impl SlotStatus {
         let retains = |slot, bytes| format!("{slot}, retains {}", format_bytes(bytes));
         if let Some(recovery) = &self.recovery_slot {
             let value = retains(&recovery.slot, recovery.retained_wal_bytes);
-            fields.push(Field::new("recovery slot", value));
+            fields.push(Field::new("holding slot", value));
         }
         if let Some(holding) = &self.holding_slot {
             let value = retains(&holding.slot, holding.retained_wal_bytes);

@@ -12,6 +12,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 
 use super::signatures::MIXED_ROUTING;
+use super::witnesses::Witnesses;
 use crate::clock;
 use crate::config::Settings;
 use crate::model::{GapPeriod, GapState, GapView, Lsn, TableName, Timestamp, Xid, format_millis};
@@ -38,6 +39,9 @@ pub(crate) struct GapBoundary {
     /// The server's clock, in Unix milliseconds.
     pub(crate) time: Option<i64>,
     pub(crate) activity: Option<TableActivity>,
+    /// Releases up to 0.1.6 store none.
+    #[serde(skip_serializing_if = "Witnesses::is_empty")]
+    pub(crate) witnesses: Witnesses,
 }
 
 impl GapBoundary {
@@ -54,6 +58,7 @@ impl GapBoundary {
         Self {
             time: self.time,
             activity: self.activity.clone(),
+            witnesses: self.witnesses.clone(),
             ..Self::default()
         }
     }
@@ -223,6 +228,9 @@ pub(crate) struct AuditResult {
     /// Whether a row's record was searched for and not found, even if that proves no loss.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_unmatched_rows: bool,
+    /// Whether this has ended an open gap, of which only deleted rows could still be missing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_repaired: bool,
 }
 
 impl Gap {
@@ -284,6 +292,7 @@ impl Gap {
     pub(crate) fn to_unverified(&self, earlier: Option<Self>, result: &AuditResult) -> Self {
         let expiry = (clock::unix_time() + UNVERIFIED_LIFETIME).as_secs();
         let mut period = Self {
+            is_tentative: true,
             expires_at: Some(expiry),
             warns_until: result.has_unmatched_rows.then_some(expiry),
             holds_cleanup: self.holds_cleanup || result.has_unmatched_rows,
@@ -481,6 +490,20 @@ impl Gap {
                 missing: 0,
                 description: format!(
                     "Events may be missing in gap {id}, which has not ended ({period}). See `outboxd runbook gap`. {problem}"
+                ),
+                period,
+            };
+        }
+
+        if let Some(result) = self.result.as_ref().filter(|result| result.is_repaired) {
+            return GapView {
+                id,
+                state: GapState::Unverified,
+                missing: 0,
+                description: format!(
+                    "Gap {id} is repaired ({}): {}. See `outboxd runbook gap`. This warning expires after a day",
+                    self.describe(),
+                    result.summary
                 ),
                 period,
             };

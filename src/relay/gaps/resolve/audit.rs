@@ -22,8 +22,8 @@ pub(crate) struct GapAudit {
     pub(crate) doubt: Option<String>,
     /// Whether that doubt only says that the server cannot tell, where nothing suggests a loss.
     pub(super) is_doubt_unfounded: bool,
-    /// Whether that doubt only says that the statistics are incomplete, so that a later audit can end it.
-    pub(super) is_provisional: bool,
+    /// Whether deleted rows are only unlikely if there is no doubt, instead of being ruled out.
+    pub(super) may_lack_rows: bool,
     /// The number of missing events in each table.
     pub(super) missing: BTreeMap<String, u64>,
     pub(super) scope: Option<GapScope>,
@@ -50,22 +50,16 @@ impl GapAudit {
             audit,
             doubt: None,
             is_doubt_unfounded: false,
-            is_provisional: false,
+            may_lack_rows: false,
             missing,
             scope: None,
             omitted_rows: None,
         })
     }
 
-    /// Returns whether every event of the gap is proven to be delivered.
+    /// Returns whether every row of the gap is delivered, and nothing suggests other events.
     pub(crate) fn is_complete(&self) -> bool {
         self.doubt.is_none() && self.omitted_rows.is_none() && self.unproven_rows() == 0
-    }
-
-    /// Returns the doubt, if it is provisional and nothing else keeps the gap from being proven.
-    pub(super) fn sole_delay(&self) -> Option<&str> {
-        let is_sole = self.is_provisional && self.omission().is_none() && self.unproven_rows() == 0;
-        self.doubt.as_deref().filter(|_| is_sole)
     }
 
     /// Returns the number of rows whose events are missing, or may be.
@@ -103,6 +97,7 @@ impl GapAudit {
             summary: self.summary(),
             has_nothing_to_send: missing == 0 && self.omission().is_none(),
             has_unmatched_rows: self.audit.has_unmatched_rows,
+            is_repaired: false,
         }
     }
 

@@ -146,7 +146,7 @@ mod tests {
         };
 
         let lost = describe(true);
-        assert!(lost.contains("until the slot is replaced"), "{lost}");
+        assert!(lost.contains("and the slot is replaced"), "{lost}");
         assert!(
             !lost.contains("--send") && !lost.contains("delivery continues"),
             "{lost}"

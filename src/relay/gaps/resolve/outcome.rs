@@ -10,7 +10,7 @@ pub(super) enum GapOutcome {
     /// The tables were published by the transactions that created them. No audit can verify the
     /// rows of those transactions, for this reason.
     PublishedAtCreation(String),
-    /// No bypass was observed, but delivery is not proven.
+    /// Nothing suggests a loss, but delivery is not proven.
     Unverified(AuditResult),
     Open(Box<Gap>),
 }
@@ -23,6 +23,8 @@ impl GapOutcome {
         let had_loss = gap.result.as_ref().is_some_and(|it| it.missing > 0);
         // A table that may have been renamed is new too, but its rows can be of any age.
         let is_just_created = gap.has_only_new_tables && gap.since != GapBoundary::default();
+        // A changed publication can hide events without leaving a sign.
+        let is_serious = !gap.is_tentative || gap.holds_cleanup;
         let undecided = |summary| {
             Self::Unverified(AuditResult {
                 missing: 0,
@@ -32,6 +34,14 @@ impl GapOutcome {
         };
 
         match result.omission() {
+            _ if result.is_complete() && result.may_lack_rows && is_serious => {
+                Self::Unverified(AuditResult {
+                    summary: "each row has been delivered, and nothing suggests that any other was deleted".to_owned(),
+                    has_nothing_to_send: true,
+                    is_repaired: !gap.is_tentative,
+                    ..AuditResult::default()
+                })
+            }
             _ if result.is_complete() => Self::Proven,
             _ if gap.is_precaution() && has_loss && is_rerouted => {
                 undecided(format!("there are no records for {}", result.summary()))
@@ -51,16 +61,6 @@ impl GapOutcome {
                 })
             }
             _ => Self::Open(Box::new(result.apply_to(gap))),
-        }
-    }
-
-    /// Returns whether this outcome for the gap raises an alert that no later audit would end.
-    pub(super) fn is_lasting_alert(&self, gap: &Gap) -> bool {
-        match self {
-            Self::Proven | Self::PublishedAtCreation(_) => false,
-            Self::Unverified(_) => !gap.is_routine,
-            // The first doubt about a backfill is final.
-            Self::Open(_) => gap.is_paid(),
         }
     }
 
@@ -85,8 +85,6 @@ impl GapOutcome {
 mod tests {
     use super::*;
     use crate::relay::audit::{Assumptions, Omission};
-    use crate::relay::gaps::ledger::{Backfill, DebtState};
-    use crate::relay::gaps::resolve::schedule::Schedule;
     use crate::relay::poll::tests::TestConnector;
     use crate::relay::replay::{Replay, Selection, StoredEvents};
 
@@ -143,43 +141,33 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn incomplete_statistics_prove_nothing_and_raise_no_lasting_alert() {
-        let audit = async |gap: &Gap, missing| {
-            let mut result = Box::pin(complete_audit()).await;
-            result.doubt = Some("a session is busy".to_owned());
-            result.is_provisional = true;
-            result.audit.counts.missing = missing;
-            Box::pin(Schedule::new().run_audit(gap, false, async { Ok(result) })).await
-        };
-        let bypass = Gap::default();
+    async fn witness_turns_a_page_into_a_warning_and_ends_a_routine_period() {
+        let mut result = complete_audit().await;
+        result.may_lack_rows = true;
         let alteration = Gap {
             is_tentative: true,
+            holds_cleanup: true,
             ..Gap::default()
         };
+        for gap in [Gap::default(), alteration] {
+            let GapOutcome::Unverified(outcome) = GapOutcome::of_result(&gap, &result, false)
+            else {
+                panic!("{gap:?} should warn");
+            };
+            let period = gap.to_unverified(None, &outcome);
+            assert!(period.is_tentative && !period.is_quiet());
+            assert_eq!(period.holds_cleanup, gap.holds_cleanup);
+        }
+
         let kill = Gap {
+            is_tentative: true,
             is_routine: true,
-            ..alteration.clone()
-        };
-        let backfill = Gap {
-            backfill: Some(Backfill {
-                xid: 7,
-                state: DebtState::Sent,
-            }),
             ..Gap::default()
         };
-
-        assert!(matches!(audit(&bypass, 0).await, Some(GapOutcome::Open(_))));
-        assert!(matches!(
-            audit(&alteration, 1).await,
-            Some(GapOutcome::Open(_))
-        ));
-        assert_eq!(audit(&alteration, 0).await, None);
-        assert_eq!(audit(&backfill, 0).await, None);
-
-        let Some(GapOutcome::Unverified(result)) = audit(&kill, 0).await else {
-            panic!("the period should be listed");
-        };
-        assert!(kill.to_unverified(None, &result).is_quiet());
+        assert_eq!(
+            GapOutcome::of_result(&kill, &result, false),
+            GapOutcome::Proven
+        );
     }
 
     #[tokio::test]

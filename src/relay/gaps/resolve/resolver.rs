@@ -221,7 +221,7 @@ impl<L: AuditedLog> Resolver<L> {
     /// Returns the reason that a gap must not be audited automatically.
     fn find_refusal(&self, gap: &Gap, schedule: &Schedule) -> Option<String> {
         let is_disabled = self.log.settings().gap_audit.max_bytes == 0;
-        // The rows of a backfill were acknowledged, so only the statistics remain to be checked.
+        // The rows of a paid debt were acknowledged, so no topic is read.
         if is_disabled && !gap.is_paid() {
             return Some(format!(
                 "automatic audits are disabled ({}=0)",

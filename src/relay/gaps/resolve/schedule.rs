@@ -58,16 +58,7 @@ impl Schedule {
                 if result.audit.topic_bytes > COSTLY_READ_BYTES {
                     self.delays.raise_to(MAX_DELAY);
                 }
-
-                let outcome = GapOutcome::of_result(gap, &result, is_rerouted);
-                if let Some(reason) = result.sole_delay()
-                    && outcome.is_lasting_alert(gap)
-                {
-                    self.report_wait(gap, reason);
-                    self.back_off();
-                    return None;
-                }
-                outcome
+                GapOutcome::of_result(gap, &result, is_rerouted)
             }
             Ok(Err(error)) => self.on_error(gap, &error)?,
             Err(_) => {

@@ -1,16 +1,12 @@
 //! The gaps of PostgreSQL's WAL.
 //!
 //! - `audit` selects a gap's rows by their transactions.
-//! - `retention` decides whether they can all still be there, and `statistics` whether the server
-//!   can tell yet.
+//! - `retention` looks for signs that some were deleted, and `witnesses` for the rows before them.
 //! - `sample` selects those that fit the limits of an automatic audit.
 //! - `forecast` reports what a start will miss, and `older_rows` judges the rows before another tool's slot.
 //!
-//! An audit waits until the gap's writers have ended, and for their statistics. Before it closes
-//! the gap, it also waits until every other session has been idle, because only then does a session
-//! report its deletions. The result stays unknown if a table is empty, if deleted rows cannot be
-//! shown to be older than the gap, if `track_counts` is off, on PostgreSQL 14, whose idle sessions
-//! can withhold their statistics, or if a moved slot may have skipped logical decoding messages.
+//! An audit waits until the gap's writers have ended. The result stays unknown if the outboxes' witnesses
+//! are gone, or if the period may have events without a row. The server's statistics can only add doubt.
 //!
 //! A server that was restarted during the gap may be a restored copy, which reuses transaction IDs,
 //! so the rows are then selected by their times. The audit after a kill or a change of the
@@ -25,7 +21,7 @@ mod forecast;
 mod older_rows;
 mod retention;
 mod sample;
-mod statistics;
+mod witnesses;
 
 pub(crate) use forecast::{ExpectedGap, GapForecast};
 pub(crate) use older_rows::{judge_older_rows, review_older_rows};

@@ -19,6 +19,7 @@ pub(super) fn mark_at(now: &Observation, previous: Option<&GapBoundary>) -> GapB
         next_xid: Some(now.next_xid.0),
         time: Some(now.time),
         activity: Some(now.activity.clone()),
+        ..GapBoundary::default()
     }
 }
 

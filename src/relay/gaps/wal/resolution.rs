@@ -3,7 +3,7 @@
 use super::{Gaps, Stored};
 use crate::model::{Lsn, Xid};
 use crate::relay::event::ids::IdSet;
-use crate::relay::gaps::ledger::{AuditResult, Gap, replace_gap};
+use crate::relay::gaps::ledger::{AuditResult, Gap, RowTrace, replace_gap};
 use crate::source::postgres::SourceError;
 
 impl Gaps {
@@ -45,8 +45,8 @@ impl Gaps {
         ledger.gaps().next().is_some() || periods.any(|it| it.holds_cleanup && !it.is_quiet())
     }
 
-    /// Records that cleanup has deleted this many delivered rows.
-    pub(in crate::relay) fn on_cleanup(&self, rows: u64) {
+    /// Records that cleanup has deleted these delivered rows.
+    pub(in crate::relay) fn on_cleanup(&self, rows: &[RowTrace]) {
         self.tracker().on_cleanup(rows);
     }
 

@@ -29,7 +29,7 @@ pub(crate) use state::{Access, Place, State};
 
 use super::Stored;
 use crate::config::PostgresSettings;
-use crate::model::SlotName;
+use crate::model::{Lsn, SlotName};
 use crate::relay::gaps::ledger::selection_hash;
 use crate::relay::state::topic::{FORMER_TIMEOUT, TopicRecord};
 use crate::sink::TransactionSetupError;
@@ -77,6 +77,8 @@ struct Shared {
     was_hurried: AtomicBool,
     /// Whether a preflight has found neither the publication nor the slot.
     has_seen_new_database: AtomicBool,
+    /// The slot's position at the last preflight.
+    found_position: Mutex<Option<Lsn>>,
 }
 
 impl WalStore {
@@ -108,6 +110,7 @@ impl WalStore {
             failure: Mutex::default(),
             was_hurried: AtomicBool::new(false),
             has_seen_new_database: AtomicBool::new(false),
+            found_position: Mutex::default(),
         }))
     }
 
@@ -165,6 +168,7 @@ impl WalStore {
         self.0
             .has_seen_new_database
             .fetch_or(is_new, Ordering::Relaxed);
+        *self.0.found_position.lock() = stream.slot.as_ref().and_then(|it| it.confirmed_flush_lsn);
 
         let is_hurried = !has_slot && !self.0.was_hurried.load(Ordering::Relaxed);
         let limit = is_hurried.then(|| self.patience());
@@ -214,7 +218,18 @@ impl WalStore {
 
     /// Returns whether a start has to wait for a topic that may be a former store.
     fn depends_on_former_topic(&self, comments: &StateComments) -> bool {
-        self.has_only_former_topic(comments) || self.may_leave_out_rows(comments)
+        self.has_only_former_topic(comments)
+            || self.may_leave_out_rows(comments)
+            || self.has_had_other_reader(comments)
+    }
+
+    /// Returns whether the slot has moved since the clean stop that the comment records. The topic may have
+    /// the state of whoever has read it.
+    fn has_had_other_reader(&self, comments: &StateComments) -> bool {
+        let record = self.parts(comments, self.slot()).0.record;
+        let last = record.filter(|record| record.is_last);
+        let mut positions = last.zip(*self.0.found_position.lock()).into_iter();
+        self.has_named_topic() && positions.any(|(last, found)| found > last.confirmed)
     }
 
     /// Returns whether a start has nothing to judge the slot by but a topic that it has yet to read, as

@@ -33,6 +33,7 @@ mod outboxes;
 mod publication;
 mod reader;
 mod slot;
+mod witnesses;
 
 use interruption::Interruptions;
 pub(super) use lost_slot::Loss;
@@ -47,7 +48,9 @@ use super::open_gaps::OpenGaps;
 use super::stored::{PublicationCheckpoint, Stored};
 use super::streamed::Streamed;
 use crate::model::{Lsn, RelationId, TableName, Xid};
-use crate::relay::gaps::ledger::{Gap, GapBoundary, GapKind, KnownTables, MAX_GAPS, MIXED_ROUTING};
+use crate::relay::gaps::ledger::{
+    Gap, GapBoundary, GapKind, KnownTables, MAX_GAPS, MIXED_ROUTING, Witnesses,
+};
 use crate::source::postgres::{
     Observation, ObservedPublication, ObservedSlot, PublicationFingerprint, SlotRecord,
 };
@@ -124,6 +127,10 @@ pub(super) struct Tracker {
     /// The newest mark that the slot has passed, and one that it has yet to pass.
     passed: Option<GapBoundary>,
     ahead: Option<GapBoundary>,
+    /// The rows that were streamed last.
+    witnesses: Witnesses,
+    /// Whether cleanup has deleted a witness of the stored checkpoint.
+    is_stored_witness_gone: bool,
     /// A position that the stored mark should reach, so that the next audit does not start earlier.
     checkpoint_target: Option<u64>,
     /// The event that stopped the stream, which `outboxd skip` may then pass.
@@ -196,14 +203,6 @@ impl Tracker {
         self.on_disconnected(Lsn::ZERO);
     }
 
-    /// Excludes rows that cleanup has deleted, and therefore proven, from later statistics.
-    pub(super) fn on_cleanup(&mut self, rows: u64) {
-        let marks = self.passed.iter_mut().chain(&mut self.ahead);
-        for activity in marks.filter_map(|mark| mark.activity.as_mut()) {
-            activity.deleted += rows;
-        }
-    }
-
     /// Takes over what other processes have written since the comment was last read.
     pub(super) fn load(&mut self, stored: Stored, can_store: bool) {
         self.hand_over_early_interruption();
@@ -219,6 +218,7 @@ impl Tracker {
         let checkpoint = gaps.checkpoint.as_ref().filter(|checkpoint| {
             checkpoint.writer != writer && previous.gaps.checkpoint.as_ref() != Some(checkpoint)
         });
+        let witnesses = checkpoint.map(|checkpoint| checkpoint.mark.witnesses.clone());
         if let Some(checkpoint) = checkpoint {
             self.fingerprint = checkpoint.fingerprint.clone().or(self.fingerprint.take());
             self.outboxes.known = checkpoint.tables.clone().or(self.outboxes.known.take());
@@ -247,6 +247,10 @@ impl Tracker {
             self.is_held = gaps.checkpoint.iter().any(|checkpoint| checkpoint.is_held);
             self.timeline = gaps.checkpoint.as_ref().and_then(|it| it.timeline);
             self.streamed.interrupt();
+        }
+
+        if let Some(witnesses) = witnesses.filter(|_| self.phase.is_idle()) {
+            self.adopt_witnesses(witnesses);
         }
     }
 
@@ -368,8 +372,9 @@ impl Tracker {
         if self.fingerprint.as_ref() == Some(&publication.fingerprint) {
             let has_passed = |mark: &mut GapBoundary| mark.lsn <= slot.confirmed.offset();
             self.passed = self.ahead.take_if(has_passed).or(self.passed.take());
-            self.ahead
-                .get_or_insert_with(|| mark_at(now, self.passed.as_ref()));
+            if self.ahead.is_none() {
+                self.ahead = Some(self.witnessed_mark(now, self.passed.as_ref()));
+            }
         }
 
         if reader == Reader::ThisProcess {

@@ -50,7 +50,7 @@ pub(crate) fn add_recovery_slot(
 }
 
 /// Returns the steps of the runbook `slot-lost`.
-pub(super) fn resume_fix(config: &PostgresSettings) -> Fix {
+pub(in crate::relay) fn resume_fix(config: &PostgresSettings) -> Fix {
     advice(format!(
         "keep the outbox's rows; to send those that the slot may have had and replace it, run `{}`, and start \
          outboxd if it is not running; without --apply, the command only counts the rows",

@@ -267,7 +267,6 @@ mod tests {
     use super::super::samples::{self, assert_single_finding};
     use super::*;
     use crate::model::finding::Severity;
-    use crate::source::postgres::pgoutput::Xid;
     use crate::source::postgres::{Facts, SlotHolder, slot_mark};
 
     /// Returns the findings for a healthy slot after applying `change`.
@@ -322,7 +321,6 @@ mod tests {
         let invalidate = |slot: &mut SlotFacts| {
             slot.wal_status = Some("lost".to_owned());
             slot.restart_lsn = None;
-            slot.catalog_xmin = Some(Xid(731));
         };
         assert_single_finding(
             &findings_with(invalidate),
@@ -333,7 +331,6 @@ mod tests {
                 "0/2000",
                 "4096 bytes",
                 "claims-outbox.json --apply --resume",
-                "claims-outbox.json --since-xid 731 --send",
             ],
         );
         let invalidate_idle = |slot: &mut SlotFacts| {

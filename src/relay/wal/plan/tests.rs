@@ -211,21 +211,20 @@ fn slot_is_replaced_unasked_only_after_its_rows_are_sent() {
     let mut repairs = 0;
     for mut situation in situations().filter(Situation::awaits_resumption) {
         let slots = situation.slots;
-        let is_for_slot = situation.history.position.map(Slot::At) == Some(slots.recovery);
-
         situation.history.repair = Some(DebtState::Pending);
         let mut model = Model::new(situation);
         let is_repaired = model.run(usize::MAX) == Some(Outcome::Repair);
         assert_eq!(model.now.slots.configured, slots.configured);
-        assert!(!is_repaired || is_for_slot, "{situation:#?}");
 
         if is_repaired {
+            let held = model.now.slots.recovery;
+            assert_eq!(situation.history.position.map(Slot::At), Some(held));
             repairs += 1;
             situation.history.repair = Some(DebtState::Sent);
             let mut model = Model::new(situation);
-            model.gap_until = slots.recovery;
+            model.gap_until = held;
             model.run(usize::MAX);
-            assert_eq!(model.now.slots.configured, slots.recovery);
+            assert_eq!(model.now.slots.configured, held);
         }
     }
     assert!(repairs > 0);

@@ -7,6 +7,7 @@ use crate::relay::delivery::exactly_once::WalJournal;
 use crate::relay::delivery::{Checkpoint, Delivery};
 use crate::relay::error::Failure;
 use crate::relay::event::ids::IdHash;
+use crate::relay::gaps::ledger::RowTrace;
 use crate::relay::gaps::wal::Gaps;
 use crate::relay::wal::cursor::StreamCursor;
 use crate::relay::wal::skip_state::SkipState;
@@ -168,10 +169,14 @@ impl<'c> TransactionTracker<'c> {
         event: &Event<'_>,
         translator: &EventTranslator,
     ) -> Result<(), Failure> {
-        if matches!(event, Event::Row(row) if row.part == ChangePart::NewRow)
+        if let Event::Row(row) = event
+            && row.part == ChangePart::NewRow
             && let Some(hash) = IdHash::of_row(translator, event)
+            && let Some(id) = translator.row_id(event)
+            && let Ok(Some(table)) = translator.outbox_name(row.relation)
         {
-            self.gaps.on_event(self.position()?.begin, hash);
+            let trace = RowTrace::new(table, &id);
+            self.gaps.on_event(self.position()?.begin, hash, trace);
         }
         Ok(())
     }

@@ -337,7 +337,7 @@ impl State {
         let skipped = &pending[..fastrand::usize(1..=pending.len())];
         // No relay confirms this position. After a failover, one that did would look unmoved.
         let position = skipped[skipped.len() - 1].commit + 1;
-        // That looks like a slot which has fallen back (docs/concepts/gaps.md, "Limits on PostgreSQL").
+        // That looks like a slot which has fallen back (docs/reference/gaps.md, "Limits on PostgreSQL").
         let stored = self.stored_gaps()["checkpoint"]["mark"]["lsn"].as_u64();
         if self.restored_at.is_some() && Some(position) <= stored {
             return;

@@ -5,7 +5,7 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use super::publication::{execute_publication_change, wrap_in_do_block};
 use crate::model::{Predicate, RelationId, Xid};
 use crate::source::postgres::age::age_sql;
-use crate::source::postgres::{APPLICATION_NAME, Database, SourceError, SourceOptions};
+use crate::source::postgres::{Database, SourceError, SourceOptions};
 use crate::source::table::{DeliveredRows, RowCondition, Table};
 
 /// Expands `$1` to the tables and their partitions.
@@ -14,31 +14,6 @@ WITH RECURSIVE partitions (outbox, rel) AS (
     SELECT t, t FROM unnest($1::oid[]) t
   UNION ALL
     SELECT outbox, inhrelid FROM partitions JOIN pg_catalog.pg_inherits ON inhparent = rel)";
-
-/// What the server's statistics of rows cover.
-pub(crate) struct StatisticsSettings {
-    pub(crate) counts_rows: bool,
-    /// Whether an idle session reports its last transactions without starting another.
-    pub(crate) includes_idle_sessions: bool,
-}
-
-/// What a server process is doing at one instant.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct SessionActivity {
-    pub(crate) process: i32,
-    pub(crate) state: SessionState,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SessionState {
-    Idle,
-    /// It has no transaction, but is not idle, like a procedure that has just committed.
-    Busy,
-    /// One of the two above. Only `pg_read_all_stats` shows which for another role's session.
-    WithoutTransaction,
-    /// It is in the transaction with this number. Each session counts its own.
-    InTransaction(u32),
-}
 
 impl Database {
     /// Returns the publication's comment, or `None` if it has none or does not exist.
@@ -107,51 +82,13 @@ END",
         Ok(rows.first().map(|row| row.get(0)))
     }
 
-    pub(crate) async fn statistics_settings(&self) -> Result<StatisticsSettings, SourceError> {
-        let sql = "SELECT pg_catalog.current_setting('track_counts')::bool,
-                          pg_catalog.current_setting('server_version_num')::int >= 150000";
+    /// Returns whether the server's statistics count the changes of rows.
+    pub(crate) async fn counts_rows(&self) -> Result<bool, SourceError> {
+        let sql = "SELECT pg_catalog.current_setting('track_counts')::bool";
         let row = self
             .query_one("reading the settings for statistics", sql, &[])
             .await?;
-        Ok(StatisticsSettings {
-            counts_rows: row.get(0),
-            includes_idle_sessions: row.get(1),
-        })
-    }
-
-    /// Returns the other sessions of this database that can delete rows. A role's privileges do not
-    /// tell which, because of `SET ROLE`, functions, rules, cascades and partitions.
-    ///
-    /// Autovacuum has no role, and outboxd itself deletes only delivered rows.
-    pub(crate) async fn possible_deleters(&self) -> Result<Vec<SessionActivity>, SourceError> {
-        let sql = format!(
-            "SELECT a.pid, pg_catalog.split_part(l.virtualxid, '/', 2)::bigint, a.state
-             FROM pg_catalog.pg_stat_activity a
-             LEFT JOIN pg_catalog.pg_locks l ON l.pid = a.pid AND l.virtualxid = l.virtualtransaction
-             WHERE a.datname = pg_catalog.current_database() AND a.usesysid IS NOT NULL
-               AND a.pid <> pg_catalog.pg_backend_pid()
-               AND (a.usename = session_user AND a.application_name = '{APPLICATION_NAME}') IS NOT TRUE
-               AND a.pid NOT IN (SELECT pid FROM pg_catalog.pg_stat_replication)"
-        );
-        let rows = self
-            .query("looking for unreported deletions", &sql, &[])
-            .await?;
-
-        let sessions = rows.iter().map(|row| {
-            // The number has 32 bits.
-            let transaction = row.get::<_, Option<i64>>(1).map(|number| number as u32);
-            let state = match (transaction, row.get(2)) {
-                (Some(number), _) => SessionState::InTransaction(number),
-                (None, Some("idle")) => SessionState::Idle,
-                (None, None | Some("disabled")) => SessionState::WithoutTransaction,
-                (None, Some(_)) => SessionState::Busy,
-            };
-            SessionActivity {
-                process: row.get(0),
-                state,
-            }
-        });
-        Ok(sessions.collect())
+        Ok(row.get(0))
     }
 }
 

@@ -45,6 +45,19 @@ impl Oracle {
         tally
     }
 
+    /// Counts the keys whose last record is not their newest event.
+    pub fn count_keys_that_end_on_a_copy(&self) -> usize {
+        let mut ids = HashMap::<_, Vec<_>>::new();
+        for arrival in &self.arrivals {
+            let key = &self.events[arrival.id - 1].key;
+            ids.entry((key, arrival.order_scope))
+                .or_default()
+                .push(arrival.id);
+        }
+        let stale = ids.values().filter(|ids| ids.last() != ids.iter().max());
+        stale.count()
+    }
+
     /// Returns the first copy of each of these events that has arrived.
     pub fn first_arrivals(&self, ids: Range<usize>) -> impl Iterator<Item = &Arrival> {
         let mut seen = HashSet::new();
@@ -96,9 +109,13 @@ mod tests {
             out_of_order: 1,
         };
         assert_eq!(oracle.tally(1..7), expected);
+        assert_eq!(oracle.count_keys_that_end_on_a_copy(), 0);
 
         deliver(&mut oracle, 0, &[7]);
         assert_eq!(oracle.tally(7..8), Tally::default());
+
+        deliver(&mut oracle, 0, &[4]);
+        assert_eq!(oracle.count_keys_that_end_on_a_copy(), 1);
     }
 
     #[test]

@@ -148,7 +148,7 @@ impl Source for Wal {
     }
 
     fn can_prove_repairs(&self) -> bool {
-        postgres_version() >= 15
+        true
     }
 
     async fn wait_until_released(&self) {

@@ -59,7 +59,7 @@ pub(super) async fn wal_end(database: &TestDatabase) -> u64 {
 
 /// Waits for a checkpoint at or after `position`, and returns its fingerprint. A process stores one
 /// soon after it acquires the slot, together with the gaps that it has found.
-pub(super) async fn wait_for_checkpoint(database: &TestDatabase, position: u64) -> Value {
+pub(crate) async fn wait_for_checkpoint(database: &TestDatabase, position: u64) -> Value {
     eventually("outboxd stores a checkpoint", async || {
         let checkpoint = read(database).await?["checkpoint"].take();
         (checkpoint["mark"]["lsn"].as_u64()? >= position).then(|| checkpoint["fingerprint"].clone())

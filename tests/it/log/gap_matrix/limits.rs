@@ -2,7 +2,6 @@
 
 use super::case::{Case, Ids, Moment, Rows, Topic};
 use super::outbox::Event;
-use crate::support::services::postgres_version;
 
 /// A reason for which a gap may stay open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,8 +13,6 @@ pub(super) enum Limit {
     LaterRecordOfKey,
     /// A record that names no connector has the lost event's id and other bytes.
     SameIdWithoutHeader,
-    /// PostgreSQL 14 cannot show that no row was deleted.
-    IncompleteStatistics,
 }
 
 /// Returns whether the process that audits the gap knows everything that was sent during it.
@@ -45,7 +42,6 @@ pub(super) fn of_gap(case: Case, lost: &[Event]) -> Option<Limit> {
         .or((case.rows != Rows::Kept).then_some(Limit::RowsDeletedByApplication))
         .or(has_lost_count.then_some(Limit::RowsDeletedByCleanup))
         .or(has_expired.then_some(Limit::RecordsExpired))
-        .or((postgres_version() < 15).then_some(Limit::IncompleteStatistics))
 }
 
 /// Returns whether a loss may open no gap. After a kill, an advanced slot looks like the killed

@@ -114,7 +114,6 @@ impl Fixture {
 
     /// Writes one event, and waits until it is delivered.
     pub(super) async fn deliver(&self, prefix: &str) {
-        // A row that the statistics lack would offset a deleted one in an audit.
         self.run_in_new_session(&insert(prefix, 1)).await;
         self.database.wait_until_confirmed().await;
     }

@@ -7,7 +7,7 @@ use crate::support::database::TestDatabase;
 use crate::support::missing_events::wait_for_open_gap;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::role::{Role, state_topic};
-use crate::support::services::{Services, postgres_version};
+use crate::support::services::Services;
 use crate::support::{eventually, topic};
 
 const EXPECTED: &str = "The next start will open a gap";
@@ -285,14 +285,7 @@ async fn running_stopped_or_killed_relay_has_no_expected_gap() {
 
     connector.end(connector.deliver().await, End::Kill).await;
     connector.execute(&[WRITE]).await;
-    if postgres_version() < 15 {
-        assert_eq!(
-            connector.status(0)["expected_gaps"][0]["state"],
-            "unverified"
-        );
-    } else {
-        connector.assert_quiet();
-    }
+    connector.assert_quiet();
 
     connector.execute(&["DELETE FROM outbox"]).await;
     connector.assert_list(0, "No gap is open.");

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::fixture::{Fixture, Role, insert, keys};
 use crate::log::gap_matrix::comment;
 use crate::support::database::OUTBOX_DDL;
-use crate::support::missing_events::{finish_repair, open_gaps, run_as_printed, wait_for_open_gap};
+use crate::support::missing_events::{open_gaps, run_as_printed, wait_for_open_gap};
 use crate::support::outboxd::Outboxd;
 use crate::support::services::{Services, skip_before_postgres};
 use crate::support::{eventually, memory, topic};
@@ -158,7 +158,7 @@ async fn only_manual_audit_reads_old_records_for_an_updated_row() {
     })
     .await;
 
-    finish_repair(run_as_printed(&command)).assert_exit(0, &["closed"]);
+    run_as_printed(&command).assert_exit(0, &["closed"]);
     wait_for_unverified_count(&outboxd, 0.0).await;
 }
 
@@ -307,7 +307,7 @@ async fn skipped_row_beyond_the_budget_is_left_to_a_manual_audit() {
 
     let outboxd = fixture.setup.start().await;
     let command = assert_unverified(&fixture, &outboxd, Report::Listed, "memory budget").await;
-    finish_repair(run_as_printed(&command)).assert_exit(0, &["closed"]);
+    run_as_printed(&command).assert_exit(0, &["closed"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -337,5 +337,5 @@ async fn routing_change_after_kill_reports_no_loss() {
     assert!(!command.contains("--send"), "{command}");
     fixture.setup.set("transforms.rename.replacement", "$1");
     fixture.setup.write_connector_file();
-    finish_repair(run_as_printed(&command)).assert_exit(0, &[]);
+    run_as_printed(&command).assert_exit(0, &[]);
 }

@@ -1,13 +1,9 @@
 //! A gap whose events cannot be proven stays open, and nothing is sent on a guess.
 
-use std::time::Duration;
-
-use tokio_postgres::NoTls;
-
 use super::fixture::{Fixture, Role, insert, keys, pause};
 use crate::support::database::OUTBOX_DDL;
 use crate::support::missing_events::{wait_for_open_gap, wait_until_gaps_close};
-use crate::support::services::{Services, postgres_version};
+use crate::support::services::Services;
 
 /// Loses events whose rows are deleted in the same transaction, as Debezium's outbox does.
 async fn assert_deleted_rows_are_unknown(has_older_row: bool, reason: &str) {
@@ -58,32 +54,6 @@ async fn older_rows_do_not_vouch_for_deleted_ones() {
     assert_deleted_rows_are_unknown(true, "rows have been deleted since the gap began").await;
 }
 
-/// A session reports at most once a second, so the statistics always lack its latest rows.
-#[tokio::test(flavor = "multi_thread")]
-async fn unreported_inserts_do_not_offset_a_deleted_row() {
-    let fixture = Fixture::new().await;
-    let mut outboxd = fixture.start_with_checkpoint().await;
-    fixture.deliver("older").await;
-    pause(&mut outboxd).await;
-    let delete = "DELETE FROM outbox WHERE aggregate_id = 'lost-1'";
-    fixture
-        .run_unpublished(&format!("{}; {delete}", insert("lost", 1)))
-        .await;
-    fixture.wait_for_counter("n_tup_del", 1).await;
-
-    let session = fixture.database.open_session().await;
-    tokio::spawn(async move {
-        let mut pace = tokio::time::interval(Duration::from_millis(50));
-        while session.batch_execute(&insert("later", 2)).await.is_ok() {
-            pace.tick().await;
-        }
-    });
-    outboxd.send_control("resume").await;
-
-    let gap = wait_for_open_gap(&outboxd, "unknown").await;
-    gap.run_command().assert_exit(1, &["outboxd gaps close"]);
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn old_rows_updated_during_gap_are_not_sent() {
     // These rows precede the slot, and `snapshot.mode` excludes them.
@@ -112,70 +82,28 @@ async fn old_rows_updated_during_gap_are_not_sent() {
     assert_eq!(wait_for_open_gap(&outboxd, "unknown").await.id, gap.id);
 }
 
-/// The application may delete only through a function, and its session stays busy afterwards.
+/// The server counts nothing, and one older row is left behind.
 #[tokio::test(flavor = "multi_thread")]
-async fn busy_session_hides_no_earlier_deletion() {
-    let fixture = Fixture::new().await;
-    let database = &fixture.database;
-    database.create_application_role().await;
-    let role = database.application_role();
-    let alter = format!("ALTER PUBLICATION {}", database.name);
-    let sql = format!(
-        "ALTER ROLE {role} LOGIN PASSWORD 'secret';
-         CREATE FUNCTION lose() RETURNS void SECURITY DEFINER LANGUAGE sql AS $$
-           {alter} DROP TABLE outbox; {}; DELETE FROM outbox WHERE aggregate_id LIKE 'deleted-%';
-           {alter} ADD TABLE outbox $$",
-        insert("deleted", 1)
-    );
-    database.execute(&sql).await;
-
-    let mut outboxd = fixture.start_with_checkpoint().await;
-    fixture.deliver("older").await;
-    pause(&mut outboxd).await;
-
-    let login = format!(
-        "host=localhost port={} dbname={} user={role} password=secret",
-        database.services.pg_port, database.name
-    );
-    let (session, connection) = tokio_postgres::connect(&login, NoTls).await.unwrap();
-    tokio::spawn(connection);
-    let job =
-        "DO $$ BEGIN PERFORM lose(); COMMIT; LOOP PERFORM pg_sleep(0.01); COMMIT; END LOOP; END $$";
-    tokio::spawn(async move { session.batch_execute(job).await });
-    outboxd.send_control("resume").await;
-
-    let gap = wait_for_open_gap(&outboxd, "unknown").await;
-    let reason = if postgres_version() < 15 {
-        "PostgreSQL 14"
-    } else {
-        "its open transaction or procedure"
-    };
-    gap.run_command().assert_exit(1, &[reason]);
-
-    database.execute(&end_sessions(&role)).await;
-    fixture.wait_for_counter("n_tup_del", 1).await;
-    gap.run_command().assert_exit(1, &["have been deleted"]);
-}
-
-fn end_sessions(role: &str) -> String {
-    format!("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{role}'")
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn server_that_counts_no_rows_closes_no_gap() {
+async fn gap_closes_only_while_the_last_delivered_rows_exist() {
     let fixture = Fixture::new().await;
     let name = &fixture.database.name;
     let stop_counting = format!("ALTER DATABASE {name} SET track_counts = off");
     fixture.database.execute(&stop_counting).await;
 
     let mut outboxd = fixture.start_with_checkpoint().await;
+    fixture.deliver("left").await;
     fixture.deliver("older").await;
     pause(&mut outboxd).await;
-    let delete = "DELETE FROM outbox WHERE aggregate_id LIKE 'lost-%'";
-    let write = format!("{}; {delete}", insert("lost", 1));
-    fixture.run_unpublished(&write).await;
+    fixture.run_unpublished(&insert("lost", 1)).await;
+    let hide = "CREATE TABLE moved AS SELECT * FROM outbox WHERE aggregate_id = 'older-1';
+                DELETE FROM outbox WHERE aggregate_id = 'older-1'";
+    fixture.database.execute(hide).await;
     outboxd.send_control("resume").await;
 
-    let gap = wait_for_open_gap(&outboxd, "unknown").await;
-    gap.run_command().assert_exit(1, &["track_counts is off"]);
+    let gap = wait_for_open_gap(&outboxd, "missing").await;
+    gap.run_command().assert_exit(1, &["have been deleted"]);
+
+    let restore = "INSERT INTO outbox SELECT * FROM moved";
+    fixture.database.execute(restore).await;
+    gap.run_command().assert_exit(0, &["closed"]);
 }

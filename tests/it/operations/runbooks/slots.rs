@@ -2,14 +2,12 @@
 
 use super::{READY, keys, setup, wait_for_delivery};
 use crate::log::holding_slot::holding_slot_of;
-use crate::operations::gaps::{wait_for_gap, wait_until_no_gap};
+use crate::operations::gaps::wait_until_no_gap;
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::runbook::RunbookRunner;
 use crate::support::service_bus::MockServiceBus;
-use crate::support::services::{
-    DedicatedPostgres, Services, postgres_version, skip_before_postgres,
-};
+use crate::support::services::{DedicatedPostgres, Services, postgres_version};
 use crate::support::{deduplicate, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -40,12 +38,10 @@ async fn inactive_slot_runbook_restores_delivery() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_slot_runbook_recovers_missing_events() {
-    if skip_before_postgres(15) {
-        return;
-    }
     let postgres = DedicatedPostgres::start_with(&["max_slot_wal_keep_size=1MB"]);
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
-    let setup = setup(&database);
+    let mut setup = setup(&database);
+    setup.set("outboxd.on.lost.slot", "wait");
     let outboxd = setup.start().await;
     let mut runbook = RunbookRunner::open("slot-lost", &database, &setup);
     runbook.set_instance(&outboxd).await;
@@ -70,21 +66,17 @@ async fn lost_slot_runbook_recovers_missing_events() {
     .await;
 
     database.insert_event("CLM-3", "{}").await;
-    runbook.run_next("--resume");
+    runbook.run_next_until("--resume", &["Would send"]);
+    runbook.run_next("--apply --resume");
     wait_for_delivery(&outboxd, &database).await;
-    runbook.set_variable("GAP", &wait_for_gap(&outboxd, "missing").await);
-    runbook.run_next("gaps list");
-    runbook.run_next("--send");
+    runbook.run_next_until("gaps list", &["is repaired"]);
     runbook.run_next_until("outboxd health", &["No gap is open."]);
     runbook.assert_finished();
-    assert_eq!(keys(&database), ["CLM-1", "CLM-3", "CLM-2"]);
+    assert_eq!(deduplicate(keys(&database)), ["CLM-1", "CLM-2", "CLM-3"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_slot_runbook_supports_service_bus() {
-    if skip_before_postgres(15) {
-        return;
-    }
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let bus = MockServiceBus::start(&["--queue", &format!("{}.claim.events", database.name)]);
     let mut setup = Setup::new(&database);
@@ -104,12 +96,11 @@ async fn lost_slot_runbook_supports_service_bus() {
     database.insert_unchecked_event("CLM-2", "{}").await;
     let lose_slot = format!("SELECT pg_drop_replication_slot('{}')", database.name);
     database.execute(&lose_slot).await;
-    runbook.run_next("--resume");
+    runbook.run_next_until("--resume", &["Would send"]);
+    runbook.run_next("--apply --resume");
     outboxd.send_control("resume").await;
     wait_for_delivery(&outboxd, &database).await;
-    runbook.set_variable("GAP", &wait_for_gap(&outboxd, "missing").await);
-    runbook.run_next("gaps list");
-    runbook.run_next("--send");
+    runbook.run_next_until("gaps list", &["is repaired"]);
     runbook.run_next_until("outboxd health", &["No gap is open."]);
     runbook.assert_finished();
     eventually("the lost event arrives", async || {

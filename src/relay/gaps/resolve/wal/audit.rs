@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::retention::{Changes, find_doubt};
+use super::retention::{Changes, Retention, judge_retention};
 use super::sample::restrict_to_limits;
-use super::statistics::{STATISTICS_DELAY, find_blind_spot, wait_for_reports};
 use crate::config::PostgresSettings;
 use crate::model::{Lsn, RelationId, Xid, scale_interval};
 use crate::relay::audit::{Assumptions, AuditLimits, MissingEvent, exclude_skipped, id_column};
@@ -26,11 +25,14 @@ use crate::source::table::{OutboxFacts, RowCondition, RowSelection, StoredRow};
 /// The time for which a command waits for an audit that the user has not asked for.
 pub(super) const BRIEF_AUDIT_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The time that an idle session takes to report its statistics (`PGSTAT_IDLE_INTERVAL`).
+const STATISTICS_DELAY: Duration = Duration::from_secs(11);
+
 /// Who runs an audit.
 pub(super) enum Auditor<'g> {
     /// `outboxd audit`, which has no limits.
     Command,
-    /// A command that only looks ahead. It closes nothing, so it does not wait for idle sessions.
+    /// A command that only looks ahead. It closes nothing, so it does not wait for the statistics.
     Forecast(&'g Gaps),
     /// The process that reads the slot.
     Stream(&'g Gaps, AuditPermit),
@@ -45,18 +47,15 @@ impl<'g> Auditor<'g> {
         }
     }
 
-    /// Waits until the sessions have reported their changes so far, or returns a reason. The topics
-    /// have been read by then, so other connectors may begin their audits.
-    async fn wait_for_reports(self, config: &PostgresSettings) -> Result<Option<String>, Failure> {
-        let delay = match self {
-            Self::Command => STATISTICS_DELAY,
-            Self::Forecast(_) => Duration::ZERO,
-            Self::Stream(_, permit) => {
-                drop(permit);
-                STATISTICS_DELAY
-            }
-        };
-        Ok(wait_for_reports(&config.source, delay).await?)
+    /// Gives the sessions time to report their changes so far. The topics have been read by then, so other
+    /// connectors may begin their audits.
+    async fn wait_for_statistics(self) {
+        match self {
+            Self::Command => {}
+            Self::Forecast(_) => return,
+            Self::Stream(_, permit) => drop(permit),
+        }
+        sleep(scale_interval(STATISTICS_DELAY)).await;
     }
 }
 
@@ -122,29 +121,45 @@ impl GapAudit {
             ..Skipped::default()
         });
         let mut rows = open_rows(config, &skipped, stream.is_none()).await?;
-        let (mut may_be_older, doubt, range) = match &gap.scope {
+        let changes = Changes::of_gap(&gap, &now.activity);
+        let (mut may_be_older, retention, range) = match &gap.scope {
             Some(scope) => {
                 let range = (scope.first_xid, Some(scope.last_xid.wrapping_add(1)));
-                (scope.may_be_older, scope.doubt.clone(), Some(range))
+                let retention = scope
+                    .doubt
+                    .clone()
+                    .map_or(Retention::Kept, Retention::Doubtful);
+                (scope.may_be_older, retention, Some(range))
             }
             None => {
-                let changes = Changes::of_gap(&gap, &now.activity);
-                let tables = (&database, outboxes.as_slice(), &rows);
-                let doubt =
-                    find_doubt(config, &gap, tables, &changes, now.next_xid, limits).await?;
-                // An update moves a row of the gap beyond the gap's last transaction.
-                let end = (!changes.may_have_rewritten).then_some(gap.until_xid);
-                let range = gap.since.xid.map(|first| (first, end));
+                let tables = (&database, outboxes.as_slice(), &mut rows);
+                let retention = judge_retention(config, &gap, tables, &now, limits).await?;
+                // An update moves a row of the gap beyond the gap's last transaction. Statistics that
+                // count no insert would not show that.
+                let has_end = !changes.may_have_rewritten && now.activity.inserted > 0;
+                let range = gap
+                    .since
+                    .xid
+                    .map(|first| (first, has_end.then_some(gap.until_xid)));
                 let may_be_older = match range {
                     Some(_) => changes.may_have_rewritten,
                     None => !has_all_rows,
                 };
-                (may_be_older, doubt, range)
+                (may_be_older, retention, range)
             }
         };
+        let is_used = retention != Retention::Unused;
+        let doubt = match retention {
+            Retention::Doubtful(reason) => Some(reason),
+            Retention::Unused | Retention::Kept => None,
+        };
+
         // Any other reason says more. Without one, a new outbox is no cause for a page.
-        let blind_spot = find_blind_spot(&database).await?;
-        let blind_spot = blind_spot.or_else(|| find_unseen_predecessor(&gap));
+        let blind_spot = if is_used && gap.has_only_new_tables && !database.counts_rows().await? {
+            Some("track_counts is off, so nothing shows whether rows have been deleted".to_owned())
+        } else {
+            find_unseen_predecessor(&gap)
+        };
         let is_doubt_unfounded = doubt.is_none() && blind_spot.is_some() && gap.is_paid();
         let doubt = doubt.or(blind_spot).or_else(|| find_restart(&gap, &now));
 
@@ -176,22 +191,21 @@ impl GapAudit {
         let mut result = Self {
             doubt,
             is_doubt_unfounded,
+            may_lack_rows: is_used,
             scope: gap.scope.clone(),
             omitted_rows,
             ..Self::compare(&events, rows, &assumptions, on_missing).await?
         };
-        // A stored scope has the verdict of complete statistics.
+        // A stored scope has the verdict of the audit that made it.
+        let mut is_disturbed = false;
         if result.doubt.is_none() && gap.scope.is_none() && omitted_rows.is_none() {
-            result.doubt = auditor.wait_for_reports(config).await?;
-            result.is_provisional = result.doubt.is_some();
-            if !result.is_provisional {
-                let recheck = result.recheck(config, &gap, &outboxes, &now, limits);
-                Box::pin(recheck).await?;
-            }
+            auditor.wait_for_statistics().await;
+            result.doubt = Box::pin(recheck(config, &gap, &outboxes, &now, limits)).await?;
+            is_disturbed = result.doubt.is_some();
         }
         match (&gap.scope, range) {
-            // A scope would hide the other rows, or the complete statistics, from later audits.
-            _ if omitted_rows.is_some() || result.is_provisional => {}
+            // A scope would hide the other rows from later audits.
+            _ if omitted_rows.is_some() || is_disturbed => {}
             (Some(scope), _) if result.audit.row_count < scope.rows => {
                 let reason = "some of its rows have been deleted or updated since it was first audited, and only an \
                               audit with --all finds the updated ones";
@@ -205,44 +219,14 @@ impl GapAudit {
             _ => {}
         }
         if result.missing.is_empty()
-            && !result.is_complete()
+            && (!result.is_complete() || result.may_lack_rows)
             && was_read_by_debezium(config, &gap).await
         {
             (result.doubt, result.omitted_rows) = (None, None);
             result.audit.assume_delivered();
+            result.may_lack_rows = false;
         }
         Ok(result)
-    }
-
-    /// Judges the statistics again, now that they include every change from before the rows were
-    /// compared. Those in `earlier` have raised no doubt.
-    async fn recheck(
-        &mut self,
-        config: &PostgresSettings,
-        gap: &Gap,
-        outboxes: &[OutboxFacts],
-        earlier: &Observation,
-        limits: Option<AuditLimits>,
-    ) -> Result<(), Failure> {
-        let database = Database::connect(&config.source).await?;
-        let now = database.observe(&config.source, &ids(outboxes)).await?;
-        if now.activity == earlier.activity {
-            return Ok(());
-        }
-
-        let changes = Changes::of_gap(gap, &now.activity);
-        let rows = open_rows(config, &[], false).await?;
-        let tables = (&database, outboxes, &rows);
-        // A later row may not be in the statistics yet, and would then offset a deleted one.
-        self.doubt = find_doubt(config, gap, tables, &changes, earlier.next_xid, limits).await?;
-
-        // An updated row has left the range of transactions that was compared. A backfill has no range.
-        let was_rewritten = Changes::of_gap(gap, &earlier.activity).may_have_rewritten;
-        if self.doubt.is_none() && changes.may_have_rewritten && !was_rewritten && !gap.is_paid() {
-            self.doubt = Some("rows were updated during the audit".to_owned());
-            self.is_provisional = true;
-        }
-        Ok(())
     }
 
     /// Returns the smallest range of transactions that contains the unresolved rows.
@@ -306,10 +290,40 @@ impl GapAudit {
     }
 }
 
+/// Returns the doubt that the statistics raise now, but did not raise in the `earlier` observation.
+async fn recheck(
+    config: &PostgresSettings,
+    gap: &Gap,
+    outboxes: &[OutboxFacts],
+    earlier: &Observation,
+    limits: Option<AuditLimits>,
+) -> Result<Option<String>, Failure> {
+    let database = Database::connect(&config.source).await?;
+    let now = database.observe(&config.source, &ids(outboxes)).await?;
+    let [before, after] = [earlier, &now].map(|it| Changes::of_gap(gap, &it.activity));
+
+    // An updated row has left the range of transactions that was compared. A paid debt has no range.
+    if after.may_have_rewritten && !before.may_have_rewritten && !gap.is_paid() {
+        return Ok(Some("rows were updated during the audit".to_owned()));
+    }
+    if now.activity.deleted == earlier.activity.deleted {
+        return Ok(None);
+    }
+
+    let mut rows = open_rows(config, &[], false).await?;
+    let tables = (&database, outboxes, &mut rows);
+    Ok(
+        match judge_retention(config, gap, tables, &now, limits).await? {
+            Retention::Doubtful(reason) => Some(reason),
+            Retention::Unused | Retention::Kept => None,
+        },
+    )
+}
+
 /// Returns the doubt that remains about a recreated outbox whose own rows have all been sent.
 fn find_unseen_predecessor(gap: &Gap) -> Option<String> {
     let reason = "an outbox was recreated, and a table that had its name in between would have left no trace";
-    let is_recreated = !gap.recreated.is_empty() && gap.is_paid();
+    let is_recreated = !gap.recreated.is_empty() && gap.backfill.is_some() && gap.is_paid();
     is_recreated.then(|| reason.to_owned())
 }
 

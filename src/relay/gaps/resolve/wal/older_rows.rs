@@ -11,13 +11,14 @@ use tokio::time::timeout;
 use super::audit::{BRIEF_AUDIT_TIMEOUT, audit_within_limits};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{TableName, advice, list_names};
+use crate::model::{Cause, TableName, advice, list_names};
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::Gap;
 use crate::relay::gaps::resolve::resolver::{AUDIT_LOCK, run_on_thread};
 use crate::relay::gaps::wal::State;
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::relay::recovery_command::command;
+use crate::relay::wal::findings::resume_fix;
 use crate::relay::wal::{OlderRows, OlderRowsVerdict, Survey};
 use crate::source::advisory::Advisory;
 use crate::source::postgres::{Database, StreamFacts};
@@ -84,6 +85,10 @@ async fn judge(
         return Ok(OlderRowsVerdict::default());
     }
 
+    if stream.slot.is_none() {
+        return Ok(judge_missing_slot(config, database).await);
+    }
+
     // A table that cannot be searched may have such rows, and no snapshot could read them.
     let found = database.outboxes_with_older_rows(&outboxes, source).await;
     let found = found.unless_refused()?;
@@ -117,7 +122,32 @@ async fn judge(
     let rows = evidence.decide();
     let finding = (evidence.topics != Topics::LackNone)
         .then(|| describe(rows, evidence.topics, &tables, config));
-    Ok(OlderRowsVerdict { rows, finding })
+    Ok(OlderRowsVerdict {
+        rows,
+        finding,
+        shows_lost_slot: false,
+    })
+}
+
+/// Without a store, only the topics can tell a lost slot from a first start.
+async fn judge_missing_slot(config: &PostgresSettings, database: Database) -> OlderRowsVerdict {
+    let comparison = Box::pin(compare_topics(config, database));
+    let topics = timeout(BRIEF_AUDIT_TIMEOUT, comparison).await;
+    if !matches!(topics, Ok(Ok(Topics::LackNone | Topics::LackSome))) {
+        return OlderRowsVerdict::default();
+    }
+
+    let message = format!(
+        "Replication slot {} is missing, although the topics have events of the outbox.",
+        config.source.slot
+    );
+    tracing::warn!("{message}");
+    let finding = Finding::error(message, resume_fix(config));
+    OlderRowsVerdict {
+        finding: Some(finding.with_cause(Cause::PositionLost)),
+        shows_lost_slot: true,
+        ..OlderRowsVerdict::default()
+    }
 }
 
 impl Store {

@@ -1,31 +1,31 @@
 //! Decides whether the outbox tables still contain every row that was written in a gap.
 //!
-//! An audit sees only the rows that exist. The server's statistics show whether others have been
-//! deleted, and whether old rows look new because they were updated.
+//! An audit sees only the rows that exist. The [witnesses](super::witnesses) show that a table keeps its
+//! rows. A new outbox has none, so its gap ends unless something shows a deletion.
 
 use std::collections::HashMap;
 
 use super::sample::find_tails;
+use super::witnesses::find_missing_witness;
 use crate::config::PostgresSettings;
-use crate::model::{Operations, Xid};
+use crate::model::{Operations, RelationId, Xid};
 use crate::relay::audit::AuditLimits;
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::Gap;
 use crate::relay::replay::{Replay, StoredEvents};
-use crate::source::postgres::{Database, TableActivity, written_before};
+use crate::source::postgres::{Database, Observation, TableActivity, written_before};
 use crate::source::table::{OutboxFacts, RowCondition, RowSelection};
 
-/// What has happened to the outbox tables since a gap began.
+/// What the server's statistics and the catalog suggest about the outbox tables since a gap began.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Changes {
-    /// The number of rows that must have a new transaction id if none of the new rows was deleted.
-    /// It includes inserts that were rolled back, and is `None` if the statistics cannot tell.
-    written: Option<u64>,
-    may_have_deleted: bool,
+    /// The number of new rows below which some were deleted. It is 0 without any sign of a deletion.
+    expected_rows: u64,
+    has_new_files: bool,
     /// Whether older rows may have a transaction id from that period.
     pub(super) may_have_rewritten: bool,
-    /// The operations that the statistics rule out.
-    ruled_out: Operations,
+    /// The operations that are not known to have occurred in new outboxes.
+    unseen: Operations,
 }
 
 impl Changes {
@@ -44,29 +44,25 @@ impl Changes {
             before.since == now.since
                 && before.inserted <= now.inserted
                 && before.updated <= now.updated
-                && before.deleted <= now.deleted
         });
-        // After a reset, whatever the application did before is assumed to have continued.
-        let has_grown = |count: fn(&TableActivity) -> u64| match comparable {
-            Some(before) => count(now) > count(before),
-            None => count(now) + before.map_or(0, count) > 0,
-        };
-        let written = |activity: &TableActivity| activity.inserted + activity.updated;
-        let has_lost_count = comparable.is_none() && before.is_some_and(|it| it.deleted > 0);
+        let start = comparable.cloned().unwrap_or_default();
 
-        // A recreated table counts from zero, so its predecessor's rows would offset deleted ones.
-        let baseline = comparable.filter(|_| !has_new_files || now.deleted == 0);
+        // After a reset, whatever the application did before is assumed to have continued.
+        let had_updates = comparable.is_none() && before.is_some_and(|before| before.updated > 0);
+        // An application may have begun to delete its rows at once. The count of inserts lags, and includes
+        // those that were rolled back, so it shows that only if most are gone.
+        let has_deletions = before.is_some() && now.deleted > start.deleted;
+        let inserted = now.inserted - start.inserted;
+
         Self {
-            written: (!has_lost_count).then(|| written(now) - baseline.map_or(0, written)),
-            may_have_deleted: has_new_files || has_grown(|activity| activity.deleted),
-            may_have_rewritten: has_new_files || has_grown(|activity| activity.updated),
-            ruled_out: comparable.filter(|_| !has_new_files).map_or(
-                Operations::INSERTS,
-                |before| Operations {
-                    updates: now.updated == before.updated,
-                    deletes: now.deleted == before.deleted,
-                },
-            ),
+            expected_rows: if has_deletions {
+                inserted.div_ceil(2)
+            } else {
+                0
+            },
+            has_new_files,
+            may_have_rewritten: has_new_files || had_updates || now.updated > start.updated,
+            unseen: Operations::INSERTS,
         }
     }
 
@@ -75,12 +71,19 @@ impl Changes {
     fn since_creation(others: Option<&TableActivity>, now: &TableActivity) -> Self {
         // After a reset, the new tables are assumed to have been used like the others.
         let is_complete = others.is_none_or(|others| others.since == now.since);
-        let has_lost_count = others.is_some_and(|it| it.since != now.since && it.deleted > 0);
+        let expected_rows = if !is_complete && others.is_some_and(|others| others.deleted > 0) {
+            u64::MAX
+        } else if now.is_rewritten || now.deleted > 0 {
+            now.inserted
+        } else {
+            0
+        };
+
         Self {
-            written: (!has_lost_count).then_some(now.inserted),
-            may_have_deleted: now.is_rewritten || now.deleted > 0 || has_lost_count,
+            expected_rows,
+            has_new_files: now.is_rewritten,
             may_have_rewritten: now.is_rewritten || now.updated > 0,
-            ruled_out: Operations {
+            unseen: Operations {
                 updates: is_complete && now.updated == 0,
                 deletes: is_complete && now.deleted == 0,
             },
@@ -88,44 +91,96 @@ impl Changes {
     }
 }
 
-/// Returns a reason if the gap may contain events that have no row. `rows` reads all outbox tables,
-/// and `changes` covers the transactions before `next_xid`.
-pub(super) async fn find_doubt(
+/// What the search for deleted rows has found.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Retention {
+    /// None of the gap's tables has ever had a row.
+    Unused,
+    /// Nothing suggests that a row is gone.
+    Kept,
+    /// The gap may contain events that have no row, for this reason.
+    Doubtful(String),
+}
+
+/// Judges the gap's tables among these outboxes, which `rows` reads.
+pub(super) async fn judge_retention(
     config: &PostgresSettings,
     gap: &Gap,
-    (database, outboxes, rows): (&Database, &[OutboxFacts], &Replay),
-    changes: &Changes,
-    next_xid: Xid,
+    (database, outboxes, rows): (&Database, &[OutboxFacts], &mut Replay),
+    now: &Observation,
     limits: Option<AuditLimits>,
-) -> Result<Option<String>, Failure> {
-    let tables: Vec<_> = outboxes
-        .iter()
-        .filter(|it| gap.covers(&it.table.name))
-        .collect();
+) -> Result<Retention, Failure> {
+    let mut tables = Vec::from_iter(outboxes.iter().filter(|it| gap.covers(&it.table.name)));
     if let Some(reason) = find_events_without_table(config, gap, tables.len()) {
-        return Ok(Some(reason.to_owned()));
+        return Ok(Retention::Doubtful(reason.to_owned()));
     }
     // The statistics that showed a deletion may since have been reset.
     if let Some(result) = &gap.result
         && gap.is_paid()
+        && !gap.is_unverified()
     {
-        return Ok(Some(result.summary.clone()));
+        return Ok(Retention::Doubtful(result.summary.clone()));
     }
 
-    let wanted =
-        StoredEvents::Wal(config).wanted_operations(tables.iter().map(|outbox| &outbox.table.name));
-    if let Some(operations) = wanted.without(changes.ruled_out).describe_others() {
+    // A table also looks unused if it has replaced another, or after a vacuum and a failover.
+    let had_rows = gap.since.activity.iter().any(|before| before.inserted > 0);
+    let may_look_unused = Changes::of_gap(gap, &now.activity).has_new_files
+        || had_rows && gap.since.witnesses.is_empty();
+    if gap.has_only_new_tables || !may_look_unused {
+        let ids = Vec::from_iter(tables.iter().map(|outbox| outbox.table.id));
+        let unused = database.unused_tables(&ids).await?;
+        tables.retain(|OutboxFacts { table, .. }| {
+            !unused.contains(&table.id) || !gap.since.witnesses.of(&table.name).is_empty()
+        });
+        if tables.is_empty() {
+            return Ok(Retention::Unused);
+        }
+    }
+
+    let doubt = find_doubt(config, gap, (database, &tables, rows), now, limits);
+    Ok(doubt.await?.map_or(Retention::Kept, Retention::Doubtful))
+}
+
+async fn find_doubt(
+    config: &PostgresSettings,
+    gap: &Gap,
+    (database, tables, rows): (&Database, &[&OutboxFacts], &mut Replay),
+    now: &Observation,
+    limits: Option<AuditLimits>,
+) -> Result<Option<String>, Failure> {
+    let changes = Changes::of_gap(gap, &now.activity);
+    let names = tables.iter().map(|outbox| &outbox.table.name);
+    let wanted = StoredEvents::Wal(config).wanted_operations(names);
+    if let Some(operations) = wanted.without(changes.unseen).describe_others() {
         return Ok(Some(format!(
             "the period may contain {operations}, which an audit can neither verify nor recover"
         )));
     }
 
     if config.capture.cleanup_after.is_none()
-        && let Some(reason) = find_empty_table(database, &tables).await?
+        && let Some(reason) = find_empty_table(database, tables).await?
     {
         return Ok(Some(reason));
     }
-    find_deletions(gap, (database, rows), changes, next_xid, limits).await
+
+    // A repair has read the whole tables already. Rows that an automatic audit overlooks only add doubt.
+    let tails = match limits.filter(|_| gap.repair.is_none()) {
+        Some(limits) => find_tails(database, &Vec::from_iter(&rows.tables), gap, limits).await?,
+        None => HashMap::new(),
+    };
+    if changes.expected_rows > 0
+        && count_new_rows(gap, rows, tails.clone(), now.next_xid).await? < changes.expected_rows
+    {
+        let reason =
+            "rows have been deleted since the gap began, and they may have been written in it";
+        return Ok(Some(reason.to_owned()));
+    }
+
+    if gap.has_only_new_tables {
+        return Ok(None);
+    }
+    let ids = Vec::from_iter(tables.iter().map(|outbox| outbox.table.id));
+    find_missing_witness(gap, &ids, rows, tails, changes.has_new_files).await
 }
 
 /// Returns a reason if the gap may contain events from outside the tables that still exist.
@@ -148,15 +203,13 @@ fn find_events_without_table(
     is_table_gone.then_some("its outbox table no longer exists under that name")
 }
 
-/// Returns a reason if one of these tables is empty although it has had rows.
+/// Returns a reason if one of these tables, which have had rows, is empty.
 async fn find_empty_table(
     database: &Database,
     tables: &[&OutboxFacts],
 ) -> Result<Option<String>, Failure> {
-    let ids: Vec<_> = tables.iter().map(|outbox| outbox.table.id).collect();
-    let unused = database.unused_tables(&ids).await?;
     for OutboxFacts { table, .. } in tables {
-        if !unused.contains(&table.id) && !database.has_rows(table).await? {
+        if !database.has_rows(table).await? {
             let name = &table.name;
             return Ok(Some(format!("{name} keeps no rows, so it proves nothing")));
         }
@@ -164,51 +217,28 @@ async fn find_empty_table(
     Ok(None)
 }
 
-/// Returns a reason if rows that were written since the gap began may have been deleted.
-async fn find_deletions(
+/// Counts the rows that were written between the gap's start and `next_xid`.
+async fn count_new_rows(
     gap: &Gap,
-    (database, rows): (&Database, &Replay),
-    changes: &Changes,
+    rows: &Replay,
+    mut tails: HashMap<RelationId, RowCondition>,
     next_xid: Xid,
-    limits: Option<AuditLimits>,
-) -> Result<Option<String>, Failure> {
-    if !changes.may_have_deleted {
-        return Ok(None);
+) -> Result<u64, Failure> {
+    let first = gap.since.xid.filter(|_| !gap.has_only_new_tables);
+    let mut total = 0;
+    for table in &rows.tables {
+        if gap.has_only_new_tables && !gap.covers(table.table.name()) {
+            continue;
+        }
+
+        let mut selection = RowSelection::default();
+        let conditions = &mut selection.conditions;
+        conditions.extend(first.map(Xid).map(RowCondition::SinceTransaction));
+        conditions.push(written_before(next_xid));
+        conditions.extend(tails.remove(&table.table.relation.id));
+        total += rows.reader.count(&table.table, &selection).await?;
     }
-    let reason = "rows have been deleted since the gap began, and they may have been written in it";
-    let since = match gap.since.xid {
-        _ if gap.has_only_new_tables => None,
-        Some(oldest) => Some(gap.since.next_xid.unwrap_or(oldest)),
-        // Older rows would offset the deleted ones.
-        None => return Ok(Some(reason.to_owned())),
-    };
-    let since = since.map(Xid).map(RowCondition::SinceTransaction);
-    let selection = RowSelection {
-        conditions: since
-            .into_iter()
-            .chain([written_before(next_xid)])
-            .collect(),
-        order_by: Vec::new(),
-    };
-    let mut remaining = 0;
-    let tables = rows.tables.iter();
-    let tables: Vec<_> = tables
-        .filter(|it| !gap.has_only_new_tables || gap.covers(it.table.name()))
-        .collect();
-    // A count that is too low only adds doubt.
-    let mut tails = match limits {
-        Some(limits) => find_tails(database, &tables, gap, limits).await?,
-        None => HashMap::new(),
-    };
-    for table in tables {
-        let mut selection = selection.clone();
-        selection
-            .conditions
-            .extend(tails.remove(&table.table.relation.id));
-        remaining += rows.reader.count(&table.table, &selection).await?;
-    }
-    let is_accounted_for = changes.written.is_some_and(|written| remaining >= written);
-    Ok((!is_accounted_for).then(|| reason.to_owned()))
+    Ok(total)
 }
 
 #[cfg(test)]
@@ -220,7 +250,7 @@ mod tests {
     use crate::relay::wal::findings::samples;
 
     #[test]
-    fn changes_are_overestimated_when_statistics_are_not_comparable() {
+    fn statistics_only_add_doubt() {
         let activity = |[inserted, updated, deleted]: [u64; 3], files, since| TableActivity {
             inserted,
             updated,
@@ -230,48 +260,23 @@ mod tests {
             since,
         };
         let before = activity([10, 0, 5], 1, 1);
-        for (before, now, expected) in [
-            (
-                Some(&before),
-                activity([14, 0, 5], 1, 1),
-                (Some(4), false, false),
-            ),
-            (
-                Some(&before),
-                activity([14, 1, 6], 1, 1),
-                (Some(5), true, true),
-            ),
+        for (now, expected) in [
+            (activity([14, 0, 5], 1, 1), (0, false)),
+            (activity([14, 1, 6], 1, 1), (2, true)),
             // The table was truncated, rewritten or recreated.
-            (
-                Some(&before),
-                activity([14, 0, 5], 2, 1),
-                (Some(14), true, true),
-            ),
+            (activity([14, 0, 5], 2, 1), (0, true)),
             // The server crashed or failed over.
-            (
-                Some(&before),
-                activity([14, 0, 0], 1, 2),
-                (None, true, false),
-            ),
-            (
-                Some(&before),
-                activity([4, 0, 0], 1, 1),
-                (None, true, false),
-            ),
-            (None, activity([14, 0, 0], 1, 1), (Some(14), false, false)),
+            (activity([14, 0, 0], 1, 2), (0, false)),
+            (activity([14, 0, 3], 1, 2), (7, false)),
         ] {
-            let changes = Changes::between(before, &now);
-            let result = (
-                changes.written,
-                changes.may_have_deleted,
-                changes.may_have_rewritten,
-            );
+            let changes = Changes::between(Some(&before), &now);
+            let result = (changes.expected_rows, changes.may_have_rewritten);
             assert_eq!(result, expected, "{now:?}");
         }
     }
 
     #[test]
-    fn only_unbroken_statistics_rule_out_updates_and_deletes() {
+    fn only_a_new_outbox_can_be_cleared_of_updates_and_deletes() {
         let activity = |[updated, deleted]: [u64; 2], files, since| TableActivity {
             updated,
             deleted,
@@ -279,8 +284,7 @@ mod tests {
             since,
             ..TableActivity::default()
         };
-        let possible =
-            |changes: Changes| Operations::ALL.without(changes.ruled_out).describe_others();
+        let possible = |changes: Changes| Operations::ALL.without(changes.unseen).describe_others();
         let both = Operations::ALL.describe_others();
 
         let before = activity([0, 0], 1, 1);
@@ -290,16 +294,12 @@ mod tests {
             (activity([0, 1], 1, 1), Some("deletes")),
             (activity([0, 0], 1, 2), both),
         ] {
-            assert_eq!(possible(Changes::between(Some(&before), &now)), expected);
+            assert_eq!(possible(Changes::between(Some(&before), &now)), both);
             assert_eq!(
                 possible(Changes::since_creation(Some(&before), &now)),
                 expected
             );
         }
-
-        let recreated = activity([0, 0], 2, 1);
-        assert_eq!(possible(Changes::between(Some(&before), &recreated)), both);
-        assert_eq!(possible(Changes::between(None, &before)), both);
     }
 
     #[test]

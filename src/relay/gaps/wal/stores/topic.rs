@@ -484,8 +484,12 @@ mod tests {
     }
 
     #[test]
-    fn gaps_of_format_7_and_format_8_open_whole() {
-        for name in ["format-7-gaps.json", "format-8-gaps.json"] {
+    fn gaps_of_format_7_format_8_and_format_9_open_whole() {
+        for name in [
+            "format-7-gaps.json",
+            "format-8-gaps.json",
+            "format-9-gaps.json",
+        ] {
             let text = read_sample(name);
             let gaps: crate::relay::gaps::wal::stored::CommentGaps =
                 serde_json::from_str(&text).unwrap();

@@ -3,7 +3,6 @@
 use super::{Occasion, Tracker};
 use crate::model::{Lsn, Xid};
 use crate::relay::gaps::ledger::{Gap, GapBoundary};
-use crate::relay::gaps::wal::mark::mark_at;
 use crate::relay::gaps::wal::stored::{PublicationCheckpoint, Stored};
 use crate::source::postgres::{Observation, SlotRecord};
 
@@ -47,6 +46,8 @@ impl Tracker {
             || stored.routing != Some(self.routing_since(&mark))
             || stored.operations.unwrap_or_default() != self.operations.streamed
             || has_other_tables
+            || stored.mark.witnesses.len() < mark.witnesses.len()
+            || self.is_stored_witness_gone
             || !self.ledger.unstored.is_empty()
             || self.ledger.unverified.is_some()
             || has_reached_target
@@ -86,7 +87,7 @@ impl Tracker {
             !self.is_unpublished && self.fingerprint.as_ref() == Some(&publication.fingerprint);
         let mut mark = self.mark_before(anchor.confirmed);
         if is_vouched && now.log_end <= anchor.confirmed {
-            mark = mark_at(now, Some(&mark));
+            mark = self.witnessed_mark(now, Some(&mark));
         }
         let position = Lsn::new(mark.xid_lsn);
         if self.streamed.is_complete_from(position) && !self.streamed.has_events_from(position) {
@@ -105,6 +106,7 @@ impl Tracker {
             self.load(stored.clone(), true);
         }
         self.ledger.on_saved(stored, gaps);
+        self.is_stored_witness_gone = false;
     }
 
     fn checkpoint(&self, mark: GapBoundary) -> Option<(PublicationCheckpoint, SlotRecord)> {

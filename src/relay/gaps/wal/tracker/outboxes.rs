@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use super::Tracker;
 use crate::model::{Lsn, RelationId, TableName, list_names};
-use crate::relay::gaps::ledger::{Gap, GapBoundary, KnownTables, OutboxOrigin};
+use crate::relay::gaps::ledger::{Gap, GapBoundary, KnownTables, OutboxOrigin, Witnesses};
 use crate::relay::gaps::wal::mark::start_of_loss;
 use crate::source::postgres::{Observation, ObservedPublication};
 
@@ -389,7 +389,11 @@ impl Tracker {
         let known = self.outboxes.known.as_ref();
         let since = match known {
             Some(known) if !waiting.is_empty() => known.since.clone(),
-            _ => self.passed.clone().unwrap_or_default(),
+            // A new outbox has no witnesses, and those of the others would only enlarge the state.
+            _ => GapBoundary {
+                witnesses: Witnesses::default(),
+                ..self.passed.clone().unwrap_or_default()
+            },
         };
         let mut next = known.cloned().unwrap_or_default();
         let is_streamed = |name: &TableName| !waiting.contains(name);

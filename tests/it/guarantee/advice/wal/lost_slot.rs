@@ -4,8 +4,7 @@ use super::{administer, deployment_after};
 use crate::guarantee::advice::Step;
 use crate::guarantee::deployment::{Deployment, OUTBOX, Rows, find_between};
 use crate::guarantee::relay::Verdict;
-use crate::support::eventually;
-use crate::support::missing_events::{replay_commands, run_as_printed};
+use crate::support::missing_events::run_as_printed;
 
 /// Loses the slot and one event, and returns the log of the start that is then refused.
 async fn lose_slot(deployment: &mut Deployment) -> String {
@@ -58,7 +57,7 @@ async fn printed_command_delivers_the_held_events_exactly_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_that_status_prints_for_a_stopped_relay_send_the_missing_event() {
+async fn command_that_status_prints_for_a_stopped_relay_sends_the_missing_event() {
     let mut deployment = deployment_after("").await;
     deployment.start().await;
     deployment.write(OUTBOX, 1, Rows::Kept).await;
@@ -71,18 +70,12 @@ async fn commands_that_status_prints_for_a_stopped_relay_send_the_missing_event(
     status.assert_exit(1, &["0, and 1 at the next start"]);
     assert!(!status.stdout.contains("will open a gap"), "{status}");
 
+    deployment.allow_duplicates();
     let command = |name| find_between(&status.stdout, name, "`").expect(&status.stdout);
     run_as_printed(&format!("setup {}", command("`outboxd setup "))).assert_exit(0, &[]);
     deployment.start().await;
 
-    let list = format!("gaps list {}", command("`outboxd gaps list "));
-    let repair = eventually("the gap is audited", async || {
-        let gaps = run_as_printed(&list).stdout;
-        replay_commands(&gaps).next().map(str::to_owned)
-    })
-    .await;
-    run_as_printed(&repair).assert_exit(0, &[]);
-    deployment.assert_delivered().await;
+    deployment.assert_delivered_without_page().await;
 }
 
 /// Releases up to 0.1.4 print this statement, and Patroni creates a permanent slot in the same way.
