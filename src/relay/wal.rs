@@ -99,7 +99,7 @@ pub(crate) use peek::migrated::check_waiting_events;
 pub(super) use peek::peek_copy;
 pub(crate) use peek::{peek, peek_pending};
 pub(crate) use plan::{Conversion, Move, Outcome, Refusal, ResumeRefusal, Trial};
-pub(crate) use recovery_slot::{apply_move, record_resumption};
+pub(crate) use recovery_slot::{apply_move, keep_failover, record_resumption};
 pub(crate) use repair::SlotResumption;
 pub(crate) use situation::{OlderRows, Slot};
 pub(crate) use skip::skip;

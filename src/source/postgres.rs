@@ -50,7 +50,8 @@ pub use session::cleanup::RouteStats;
 pub(crate) use session::cleanup::{TupleVersion, VersionVisitor};
 pub(crate) use session::completed_row::{RowCompletion, RowSearch};
 pub(crate) use session::gap::{
-    matching_or_written_since, not_written_by, written_before, written_or_ordered_since,
+    matching_or_written_since, not_written_by, written_before, written_or_dated_before,
+    written_or_ordered_since,
 };
 pub(crate) use session::holding_slot::FirstStartFacts;
 pub use session::horizon::Horizon;

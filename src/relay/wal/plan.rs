@@ -351,6 +351,7 @@ impl Situation {
             && !self.takes_snapshot
             && !self.drops_slot_on_stop
             && !is_new
+            && !self.answers.has_idle_slot
     }
 
     /// Returns whether the existing rows must be sent although the configured slot exists. Such a snapshot

@@ -7,7 +7,7 @@ use super::first_start::{FirstStart, PendingSnapshot};
 use super::hold::UpdateEvidence;
 use super::monitor::ServerMonitor;
 use super::plan::{Move, Outcome, Refusal, Step, Trial};
-use super::recovery_slot::{apply_move, hold_position, read_history};
+use super::recovery_slot::{apply_move, hold_position, keep_failover, read_history};
 use super::relations::CurrentColumns;
 use super::situation::Fitness;
 use super::slot_guard::{SlotGuard, record_owner};
@@ -334,8 +334,7 @@ impl WalPreflight<'_, '_> {
                 Some(warning) => warnings.push(warning),
             },
             Step::Move(change) => {
-                let mut source = source.options.clone();
-                source.failover |= stream.slot.iter().any(|slot| slot.failover == Some(true));
+                let source = keep_failover(source, stream);
                 apply_move(database, &source, change).await?;
                 if change == Move::ResumeFromRecovery {
                     tracing::info!(

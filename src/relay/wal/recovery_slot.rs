@@ -20,7 +20,9 @@ use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, Stall};
 use crate::relay::gaps::wal::Gaps;
-use crate::source::postgres::{Server, SlotFacts, SlotSession, SourceError, SourceOptions};
+use crate::source::postgres::{
+    Server, SlotFacts, SlotSession, SourceError, SourceOptions, StreamFacts,
+};
 
 /// The time allowed for a look at the slot on which delivery does not depend.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -72,7 +74,7 @@ pub(super) async fn read_history(
         let state = gaps.store().read(database).await?;
         history.may_be_same_system = !state.is_known() || gaps.has_read_system(database).await?;
         if history.was_held && !slots.recovery.exists() && state.is_known() {
-            history.was_promoted = gaps.was_promoted(database, &state).await?;
+            history.was_promoted = gaps.was_promoted(database).await?;
         }
     } else if slots.holding.exists() || slots.recovery.exists() {
         let now = database.observe(&gaps.store().config().source, &[]).await?;
@@ -82,7 +84,6 @@ pub(super) async fn read_history(
 }
 
 /// Records the loss before `setup --resume` replaces the slot. Returns a warning if that is not possible.
-/// Delivery waits and the loss may grow until the slot exists, so the store must not hold that up.
 pub(crate) async fn record_resumption(
     database: &dyn SlotSession,
     survey: &Survey,
@@ -109,6 +110,13 @@ pub(crate) async fn record_resumption(
     );
     let fix = "start outboxd, and check that `outboxd gaps list FILE` shows the gap; if not, run `outboxd audit FILE --all`";
     Some(Finding::warning(message, advice(fix)))
+}
+
+/// Returns the options for a slot that replaces the configured one, which stays a failover slot.
+pub(crate) fn keep_failover(source: &SourceOptions, stream: &StreamFacts) -> SourceOptions {
+    let mut source = source.clone();
+    source.failover |= stream.slot.iter().any(|slot| slot.failover == Some(true));
+    source
 }
 
 /// Performs the writes of a move. Apart from a lost copy, the session must have claimed the slot.

@@ -14,7 +14,7 @@ pub(crate) use command::SlotResumption;
 use super::cluster::resolve_destination;
 use super::debt::GapDebt;
 use super::plan::Move;
-use super::recovery_slot::apply_move;
+use super::recovery_slot::{apply_move, keep_failover};
 use super::stored_rows::{ReaderWatch, SpaceLimit, StoredRows};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
@@ -130,13 +130,7 @@ impl<'r> Repair<'r> {
         status.set_snapshot_running(false);
         let count = outcome?;
 
-        // The copy does not inherit this from the recovery slot.
-        let mut source = self.config().source.options.clone();
-        source.failover |= self
-            .stream
-            .slot
-            .iter()
-            .any(|slot| slot.failover == Some(true));
+        let source = keep_failover(&self.config().source, &self.stream);
         let resume = apply_move(self.reader.session(), &source, Move::ResumeFromRecovery);
         status.alive_during(resume).await?;
         tracing::info!(

@@ -136,7 +136,7 @@ fn topic_that_takes_no_writes_does_not_let_a_loss_grow() {
         run.broker.lock().rejects_offsets = false;
         run.resume_slot().await;
         run.finish().await;
-        assert_eq!(run.stored("claims"), [0, 2]);
+        assert_eq!(run.first_copies("claims"), [0, 2]);
         assert_eq!(run.database.definite_gaps(), 1);
     });
 }

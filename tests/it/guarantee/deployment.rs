@@ -380,7 +380,9 @@ impl Deployment {
         );
 
         let has_all_rows = self.oracle.events.iter().all(|event| event.has_row);
-        if has_all_rows && self.source.can_prove_repairs() {
+        // Only a person closes the gap of a connector that also sends those.
+        let has_updates = |gap: &Gap| gap.description.contains("may contain updates and deletes");
+        if has_all_rows && self.source.can_prove_repairs() && !gaps.iter().all(has_updates) {
             assert!(gaps.is_empty(), "a complete repair has left {gaps:?}");
         }
         self.unproven_gaps = gaps;

@@ -30,6 +30,12 @@ pub async fn purged_events_are_repaired(source: Box<dyn Source>) {
     let mut deployment = Deployment::delivering(source).await;
     // A connector that replaces its slot by itself would repair the gap with a snapshot.
     deployment.set("snapshot.mode", "no_data");
+    if deployment.source.resumes_with_rows() {
+        deployment.allow_duplicates();
+        lose_events(&mut deployment, 5, Rows::Kept, Loss::Purged).await;
+        return deployment.assert_delivered_without_page().await;
+    }
+
     lose_events(&mut deployment, 5, Rows::Kept, Loss::Purged).await;
     deployment.assert_gap_is_open().await;
 

@@ -53,6 +53,11 @@ pub trait Source {
     /// Returns a table's name as `table.include.list` needs it.
     fn qualify(&self, table: &str) -> String;
 
+    /// Returns whether the fix for a purged log sends its rows, so that no audit is needed.
+    fn resumes_with_rows(&self) -> bool {
+        false
+    }
+
     /// Returns whether an audit can always tell that no row was deleted. Otherwise a gap can stay
     /// open after a complete repair.
     fn can_prove_repairs(&self) -> bool {

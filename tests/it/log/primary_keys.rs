@@ -198,7 +198,7 @@ async fn kill_is_quiet_but_unpublished_updates_leave_a_gap() {
     let fix = find_between(&check.stdout, "ALTER PUBLICATION", ";").expect(&check.stdout);
     site.wal.execute(&format!("ALTER PUBLICATION {fix}")).await;
 
-    let doubt = "may contain updates, which";
+    let doubt = "may contain updates and deletes, which";
     let gap = site.wait_for_gap("unknown", doubt).await;
     let repair = ["--gap", &gap, "--send", "--send-unknown"];
     site.relay

@@ -160,7 +160,9 @@ async fn paused_relay_under_write_load_fires_alerts() {
 async fn slot_at_risk_and_lost_slot_fire_alerts() {
     let postgres = DedicatedPostgres::start_with(&["max_slot_wal_keep_size=64MB"]);
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
-    let outboxd = Setup::new(&database).start().await;
+    let mut setup = Setup::new(&database);
+    setup.set("outboxd.on.lost.slot", "wait");
+    let outboxd = setup.start().await;
     let rules = shortened_rules(&["safe-wal=60MiB"]);
     let prometheus = Prometheus::start(&outboxd.wait_for_http_address().await, &rules).await;
     database.insert_event("CLM-1", "{}").await;

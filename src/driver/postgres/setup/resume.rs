@@ -8,7 +8,7 @@ use crate::model::{ErrorChain, quantity};
 use crate::relay::Failure;
 use crate::relay::wal::findings::check_recovery_slot_left;
 use crate::relay::wal::{
-    Move, ResumeRefusal, SlotResumption, Survey, apply_move, record_resumption,
+    Move, ResumeRefusal, SlotResumption, Survey, apply_move, keep_failover, record_resumption,
 };
 use crate::source::postgres::{
     Database, NetworkServer, SourceError, SourceOptions, slot_creation_sql, state_removal_sql,
@@ -115,7 +115,9 @@ impl Resume<'_> {
         if self.survey.facts.stream.slot.is_some() {
             sql = format!("SELECT pg_drop_replication_slot('{}'); {sql}", source.slot);
         }
-        format!("To resume without the rows, and leave them to the gap's audit, run: {sql}")
+        format!(
+            "To resume without the rows, and leave them to the gap's audit, set outboxd.on.lost.slot=wait, and run: {sql}"
+        )
     }
 
     /// Completes an interrupted run, which has replaced the slot already.
@@ -151,7 +153,7 @@ impl Resume<'_> {
         }
         self.apply(moves).await?;
 
-        let start = if survey.situation.slots.recovery.has_position() {
+        let start = if moves.contains(&Move::ResumeFromRecovery) {
             "the held position"
         } else {
             "the end of the WAL, because no position was held"
@@ -175,8 +177,9 @@ impl Resume<'_> {
     }
 
     async fn apply(&self, moves: &[Move]) -> Result<(), CommandError> {
+        let options = keep_failover(self.options, &self.survey.facts.stream);
         for change in moves {
-            apply_move(self.database, self.options, *change).await.map_err(|error| {
+            apply_move(self.database, &options, *change).await.map_err(|error| {
                 CommandError::Failed(format!(
                     "could not replace replication slot {}; any held position is kept, so run this command again \
                      once this is fixed: {error}",

@@ -59,9 +59,12 @@ pub(super) fn add_slot(
             let sessions = Rc::clone(sessions);
             let (store, name) = (store.clone(), name.clone());
             let action = async move {
-                // A store that refuses this could not take the verdict for a repair either.
+                // A store that refuses this, other than for a lock, could not take the verdict for a repair either.
                 let retire = async |database: &Database| store.retire(database).await;
-                ignore_deferrable_error(sessions.run(retire).await)?;
+                match sessions.run(retire).await {
+                    Err(error) if error.sqlstate() == Some("55P03") => return Err(error),
+                    result => ignore_deferrable_error(result)?,
+                }
 
                 let drop_slot = async |database: &Database| database.drop_slot(&name).await;
                 sessions.run(drop_slot).await

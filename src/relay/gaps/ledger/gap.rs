@@ -264,6 +264,10 @@ impl Gap {
         self.is_tentative && !other.is_tentative || self.is_quiet() && !other.is_quiet()
     }
 
+    fn is_repaired(&self) -> bool {
+        self.result.iter().any(|result| result.is_repaired)
+    }
+
     /// Returns whether this is the unverified period, and not an open gap.
     pub(crate) const fn is_unverified(&self) -> bool {
         self.expires_at.is_some()
@@ -311,7 +315,8 @@ impl Gap {
     pub(super) fn join(mut self, later: Self) -> Self {
         let mut results = self.result.iter().chain(&later.result);
         let has_nothing_to_send = results.all(|result| result.has_nothing_to_send);
-        let result = if later.is_less_serious_than(&self) {
+        let would_hide_warning = later.is_repaired() && !self.is_repaired() && !self.is_quiet();
+        let result = if later.is_less_serious_than(&self) || would_hide_warning {
             self.result.clone()
         } else {
             later.result.clone()
@@ -546,14 +551,20 @@ impl Gap {
             };
         }
 
-        if self.repair == Some(DebtState::Pending) {
+        let progress = match (self.repair, &self.result) {
+            (Some(DebtState::Pending), _) => Some("its rows are sent before any later event"),
+            (Some(DebtState::Sent), None) => {
+                Some("its rows have been sent, and outboxd has yet to check that none was deleted")
+            }
+            _ => None,
+        };
+        if let Some(progress) = progress {
             return GapView {
                 id,
                 state: GapState::Checking,
                 missing: 0,
                 description: format!(
-                    "Gap {id} is being repaired ({}): its rows are sent before any later event. See `outboxd \
-                     runbook slot-lost`.",
+                    "Gap {id} is being repaired ({}): {progress}. See `outboxd runbook slot-lost`.",
                     self.describe()
                 ),
                 period,

@@ -47,7 +47,7 @@ impl GapList {
             state.finding(source),
         );
         list.is_unreadable = !state.is_known();
-        list
+        list.with_lost_slot(state.stored.is_held())
     }
 }
 

@@ -102,7 +102,7 @@ impl Gaps {
                 state = self.read_state(database, occasion).await?;
             }
             if occasion != Occasion::Check {
-                now.timelines = self.read_timelines(database, &now, &state).await?;
+                now.timelines = self.read_new_timelines(database, &now, &state).await?;
             }
             if let Some(publication) = &mut now.publication {
                 let xids = self.tracker().changes_to_examine(publication, now.next_xid);
@@ -194,8 +194,8 @@ impl Gaps {
     }
 
     /// Returns the server's timeline history if it may have been promoted since a relay last read the
-    /// slot. A promoted server has its own statistics.
-    pub(super) async fn read_timelines(
+    /// slot. A promoted server has its own statistics, unless it was copied from a stopped one.
+    async fn read_new_timelines(
         &self,
         database: &dyn SlotSession,
         now: &Observation,
@@ -212,6 +212,13 @@ impl Gaps {
         {
             return Ok(Vec::new());
         }
+        self.read_timelines(database).await
+    }
+
+    pub(super) async fn read_timelines(
+        &self,
+        database: &dyn SlotSession,
+    ) -> Result<Vec<TimelineSwitch>, SourceError> {
         match self
             .servers()
             .timeline_history(self.source(), database.server())

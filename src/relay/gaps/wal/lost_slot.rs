@@ -28,10 +28,9 @@ impl Gaps {
     pub(in crate::relay) async fn was_promoted(
         &self,
         database: &dyn SlotSession,
-        state: &State,
     ) -> Result<bool, SourceError> {
         let mut now = database.observe(self.source(), &[]).await?;
-        now.timelines = self.read_timelines(database, &now, state).await?;
+        now.timelines = self.read_timelines(database).await?;
         Ok(self.tracker().fork(&now).is_some())
     }
 
@@ -122,7 +121,7 @@ impl Gaps {
         let mut options = self.source().clone();
         options.slot = slot.clone();
         let mut now = database.observe(&options, &self.table_ids()).await?;
-        now.timelines = self.read_timelines(database, &now, state).await?;
+        now.timelines = self.read_timelines(database).await?;
         if is_rehearsal && now.slot.is_none() {
             now.slot = Some(ObservedSlot {
                 confirmed: now.log_end,
@@ -134,7 +133,10 @@ impl Gaps {
         let loss = Loss {
             has_recovery_slot: *slot == self.source().slot.recovery(),
             is_invalidated: lost.is_some_and(|slot| slot.is_lost()),
-            allows_repair: state.is_writable() && state.stored.allows_repair(&self.0.config),
+            obstacle: match state.is_writable() {
+                true => state.stored.find_repair_obstacle(&self.0.config),
+                false => Some("without a store"),
+            },
         };
         Ok(self.tracker_for_change().hold(&now, loss))
     }

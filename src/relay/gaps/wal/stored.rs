@@ -259,17 +259,26 @@ impl Stored {
         checkpoint.is_some_and(|checkpoint| checkpoint.is_retired)
     }
 
-    /// Returns whether these settings may send a lost slot's rows unasked. They must be those of its last
-    /// reader, because a physical clone has the same system and the same state.
-    pub(super) fn allows_repair(&self, config: &PostgresSettings) -> bool {
-        let Some(checkpoint) = &self.gaps.checkpoint else {
-            return false;
+    /// Returns the circumstance in which these settings may not send a lost slot's rows unasked. They must be
+    /// those of its last reader, because a physical clone has the same system and the same state.
+    pub(super) fn find_repair_obstacle(&self, config: &PostgresSettings) -> Option<&'static str> {
+        let Some(checkpoint) = self.gaps.checkpoint.iter().find(|it| it.address.is_some()) else {
+            return Some("before this release has read the slot");
         };
-        config.capture.repairs_slot
-            && Guarantee::for_wal(config).is_none()
-            && !checkpoint.is_retired
-            && checkpoint.address == Some(address_hash(config))
-            && checkpoint.routing == Some(routing_hash(config, &config.source.tables))
+
+        if !config.capture.repairs_slot {
+            Some("with outboxd.on.lost.slot=wait")
+        } else if Guarantee::for_wal(config).is_some() {
+            Some("with exactly-once delivery")
+        } else if checkpoint.is_retired {
+            Some("after a teardown")
+        } else if checkpoint.address != Some(address_hash(config)) {
+            Some("at another database address")
+        } else if checkpoint.routing != Some(routing_hash(config, &config.source.tables)) {
+            Some("with other brokers or another routing")
+        } else {
+            None
+        }
     }
 
     /// Returns how far the repair of the loss before the recorded position has come.
@@ -277,7 +286,7 @@ impl Stored {
         let position = self.position().filter(|_| self.is_held())?;
         let mut gaps = self.gaps.open.iter();
         let state = gaps.find(|gap| gap.is_loss_before(position))?.repair?;
-        (state == DebtState::Sent || self.allows_repair(config)).then_some(state)
+        (state == DebtState::Sent || self.find_repair_obstacle(config).is_none()).then_some(state)
     }
 
     /// Returns whether the outboxes were found unpublished since the checkpoint.

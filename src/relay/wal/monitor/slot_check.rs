@@ -215,8 +215,9 @@ impl SlotCheck {
         self.status
             .set_recovery_slot(usable.map(|recovery| (name.to_string(), recovery.view())));
 
-        // A loss that is being repaired needs nobody.
-        let (name, observed) = if usable.is_some() && self.gaps.repair_state().is_some() {
+        // A loss that is being repaired needs nobody, but a paused connector repairs nothing.
+        let is_repaired = self.gaps.repair_state().is_some() && !self.status.desired_state().paused;
+        let (name, observed) = if usable.is_some() && is_repaired {
             (Some(name), usable)
         } else if slot.is_none() && holding_slot.is_some() {
             (Some(self.config.source.slot.holding()), holding_slot)

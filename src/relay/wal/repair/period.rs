@@ -1,21 +1,26 @@
 //! The rows that a lost slot may have had.
 //!
-//! They are those of every transaction that was open at the gap's start, or began later. The period has no
-//! end, because an update would move a row beyond it. The stream repeats the later rows.
+//! They are those of every transaction that was open at the gap's start, or began later. An update would move
+//! a row beyond the gap's last transaction, so only a creation time can end the period. Without one, the
+//! stream repeats the later rows.
 
 use crate::model::{TypeOid, Xid, list_names};
 use crate::relay::error::Failure;
 use crate::relay::wal::debt::GapDebt;
 use crate::relay::wal::row_order::creation_time;
 use crate::relay::wal::stored_rows::OutboxRows;
-use crate::source::postgres::{Observation, dated_since, written_or_ordered_since};
+use crate::source::postgres::{
+    Observation, dated_since, written_or_dated_before, written_or_ordered_since,
+};
 use crate::source::table::{OutboxFacts, RowCondition};
 
 /// The number of transactions before the period that are searched for rows which follow one of its own.
 const ORDER_MARGIN: u32 = 100_000;
 /// The time by which a row of the period can be dated before its start, as after a long transaction.
 const TIME_MARGIN_MS: i64 = 60 * 60 * 1000;
-/// The same if neither the column's time zone nor the session's is known.
+/// The time by which it can be dated after the period's end, by another clock.
+const CLOCK_MARGIN_MS: i64 = 60 * 1000;
+/// Both margins if neither the column's time zone nor the session's is known.
 const LOCAL_TIME_MARGIN_MS: i64 = 29 * TIME_MARGIN_MS;
 
 pub(super) struct Period<'p> {
@@ -63,13 +68,14 @@ impl<'p> Period<'p> {
         for outbox in outboxes {
             let facts = facts.remove(&outbox.table.id).unwrap_or_default();
             let column = facts.sequence_column.or(creation_time(config, outbox));
-            let conditions = match (self.first, column) {
+            let mut conditions = match (self.first, column) {
                 (Some(first), Some(column)) => vec![
                     RowCondition::SinceTransaction(Xid(first.0.wrapping_sub(ORDER_MARGIN))),
                     written_or_ordered_since(&outbox.to_table(), first, &column),
                 ],
                 (first, _) => Vec::from_iter(first.map(RowCondition::SinceTransaction)),
             };
+            conditions.extend(self.before_end(outbox));
 
             let (rows, may_have_copies) = self.debt.select(outbox, conditions).await?;
             selected.push(rows);
@@ -109,10 +115,11 @@ impl<'p> Period<'p> {
             has_rows = true;
 
             let name = &outbox.table.name;
-            let Some(is_recent) = self.dated_since(outbox, time) else {
+            let Some((column, margin)) = self.time_column(outbox, TIME_MARGIN_MS) else {
                 undated.push(name);
                 continue;
             };
+            let is_recent = dated_since(&column, time - margin);
             rows.selection.conditions.push(is_recent);
             if reader.count(&rows.table, &rows.selection).await? < count {
                 return Ok(Some(format!("some rows of {name} are dated before it")));
@@ -141,15 +148,23 @@ impl<'p> Period<'p> {
         })
     }
 
-    /// Returns the condition for the rows that are not clearly older than this time, if a column shows that.
-    fn dated_since(&self, outbox: &OutboxFacts, time: i64) -> Option<RowCondition> {
+    /// Returns the condition that leaves the later rows to the stream. They could otherwise overtake earlier
+    /// events that only the recovery slot still has.
+    fn before_end(&self, outbox: &OutboxFacts) -> Option<RowCondition> {
+        let gap = self.debt.gap;
+        let (column, margin) = self.time_column(outbox, CLOCK_MARGIN_MS)?;
+        let time = gap.until_time? + margin;
+        Some(written_or_dated_before(Xid(gap.until_xid), &column, time))
+    }
+
+    /// Returns the column with the rows' creation time, and this margin or a wider one for its type.
+    fn time_column(&self, outbox: &OutboxFacts, margin: i64) -> Option<(String, i64)> {
         let name = creation_time(self.debt.gaps.store().config(), outbox)?;
         let mut columns = outbox.columns.iter().map(|column| &column.column);
-        let margin = match columns.find(|column| column.name == name)?.type_oid {
-            TypeOid::TIMESTAMPTZ => TIME_MARGIN_MS,
-            TypeOid::TIMESTAMP => LOCAL_TIME_MARGIN_MS,
-            _ => return None,
-        };
-        Some(dated_since(&name, time - margin))
+        match columns.find(|column| column.name == name)?.type_oid {
+            TypeOid::TIMESTAMPTZ => Some((name, margin)),
+            TypeOid::TIMESTAMP => Some((name, LOCAL_TIME_MARGIN_MS)),
+            _ => None,
+        }
     }
 }

@@ -116,6 +116,18 @@ pub(crate) fn written_before(xid: Xid) -> RowCondition {
     RowCondition::Delivered(DeliveredRows(condition))
 }
 
+/// Returns the condition for rows that were written before `xid`, or are not dated after this time, in Unix
+/// milliseconds.
+pub(crate) fn written_or_dated_before(xid: Xid, column: &str, time: i64) -> RowCondition {
+    let (column, seconds) = (escape_identifier(column), time / 1000);
+    let is_later = format!(
+        "{} AND {} < 2147483648 AND {column} > pg_catalog.to_timestamp({seconds})",
+        xid.written_since_condition(),
+        xid.age_sql()
+    );
+    RowCondition::Delivered(DeliveredRows(format!("({is_later}) IS NOT TRUE")))
+}
+
 /// Returns the condition for rows that were written by `xid` or a later transaction, or that follow the
 /// first of those in this column.
 pub(crate) fn written_or_ordered_since(table: &Table, xid: Xid, column: &str) -> RowCondition {

@@ -147,6 +147,10 @@ impl Source for Wal {
             .await;
     }
 
+    fn resumes_with_rows(&self) -> bool {
+        true
+    }
+
     fn can_prove_repairs(&self) -> bool {
         true
     }

@@ -4,7 +4,7 @@ use super::fixture::{Fixture, Role, insert};
 use crate::support::database::OUTBOX_DDL;
 use crate::support::eventually;
 use crate::support::missing_events::wait_for_open_gap;
-use crate::support::services::{DedicatedPostgres, Services, skip_before_postgres};
+use crate::support::services::{DedicatedPostgres, Services};
 
 async fn assert_standby_reports_failover(role: Role) {
     let postgres = DedicatedPostgres::start();
@@ -39,9 +39,6 @@ async fn former_standby_reports_slot_recreated_after_failover() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn former_standby_reports_failover_without_stored_gaps() {
-    if skip_before_postgres(15) {
-        return;
-    }
     assert_standby_reports_failover(Role::Reader).await;
 }
 

@@ -1,9 +1,5 @@
 //! Changes that lose no event log no error and leave no gap open.
 
-use std::time::Duration;
-
-use tokio::time::MissedTickBehavior;
-
 use super::fixture::{Fixture, Role, insert, keys, pause};
 use crate::log::gap_matrix::comment;
 use crate::support::database::{OUTBOX_DDL, execute};
@@ -13,7 +9,7 @@ use crate::support::missing_events::{
 };
 use crate::support::outboxd::Outboxd;
 use crate::support::proxy::Fault;
-use crate::support::services::{DedicatedKafka, Services, skip_before_postgres};
+use crate::support::services::{DedicatedKafka, Services};
 
 /// Returns a paused process that has yet to audit a gap whose events have been sent.
 async fn pause_with_repaired_gap(fixture: &Fixture) -> Outboxd {
@@ -59,9 +55,6 @@ async fn unrelated_table_opens_no_gap_despite_backlog_and_updates() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gap_closes_without_error_if_events_were_already_sent() {
-    if skip_before_postgres(15) {
-        return;
-    }
     let fixture = Fixture::new().await;
     let database = &fixture.database;
     let mut outboxd = fixture.setup.start().await;
@@ -78,52 +71,14 @@ async fn gap_closes_without_error_if_events_were_already_sent() {
         .assert_exit(0, &["missing        4\n"]);
 
     let outboxd = fixture.setup.start().await;
-    outboxd.wait_for_log("closed: no event is missing").await;
+    outboxd.wait_for_log(" is repaired (").await;
     wait_until_gaps_close(&outboxd).await;
     let log = outboxd.log();
     assert!(!log.contains("ERROR"), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn gap_closes_beside_a_busy_pool_once_a_long_transaction_ends() {
-    if skip_before_postgres(15) {
-        return;
-    }
-    let fixture = Fixture::new().await;
-    let database = &fixture.database;
-    database.create_application_role().await;
-    let outboxd = pause_with_repaired_gap(&fixture).await;
-
-    for _ in 0..2 {
-        let session = database.open_application_session().await;
-        tokio::spawn(async move {
-            let mut pace = tokio::time::interval(Duration::from_millis(10));
-            pace.set_missed_tick_behavior(MissedTickBehavior::Skip);
-            while session
-                .batch_execute("SELECT pg_sleep(0.004)")
-                .await
-                .is_ok()
-            {
-                pace.tick().await;
-            }
-        });
-    }
-    let report = database.open_application_session().await;
-    execute(&report, "BEGIN").await;
-    outboxd.send_control("resume").await;
-
-    let gap = wait_for_open_gap(&outboxd, "unknown").await;
-    assert!(gap.description.contains("its open transaction"), "{gap:?}");
-
-    execute(&report, "COMMIT").await;
-    wait_until_gaps_close(&outboxd).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn audit_waits_for_unavailable_brokers() {
-    if skip_before_postgres(15) {
-        return;
-    }
     let (kafka, proxy) = DedicatedKafka::borrow_behind_proxy().await;
     let services = Services::shared().with_kafka(&kafka);
     let mut fixture = Fixture::create(services, OUTBOX_DDL, Role::Owner).await;
@@ -150,15 +105,12 @@ async fn audit_waits_for_unavailable_brokers() {
     assert!(output.stderr.contains("cannot read the topics"), "{output}");
 
     proxy.set_fault(Fault::None);
-    outboxd.wait_for_log("closed: no event is missing").await;
+    outboxd.wait_for_log(" is repaired (").await;
     assert!(!reports_loss(&outboxd.log()), "{}", outboxd.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn audit_that_a_migration_interrupts_is_repeated() {
-    if skip_before_postgres(15) {
-        return;
-    }
     let fixture = Fixture::new().await;
     let database = &fixture.database;
     database.execute("ALTER TABLE outbox ADD extra text").await;

@@ -7,7 +7,7 @@ use crate::log::gap_matrix::comment;
 use crate::support::database::OUTBOX_DDL;
 use crate::support::missing_events::{open_gaps, run_as_printed, wait_for_open_gap};
 use crate::support::outboxd::Outboxd;
-use crate::support::services::{Services, skip_before_postgres};
+use crate::support::services::Services;
 use crate::support::{eventually, memory, topic};
 
 const MAX_BYTES: &str = "outboxd.gaps.audit.max.bytes";
@@ -202,9 +202,6 @@ async fn command_repairs_a_loss_that_exceeds_the_memory_limit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sample_does_not_prove_a_gap_that_is_not_stored() {
-    if skip_before_postgres(15) {
-        return;
-    }
     let mut fixture = Fixture::create(Services::shared(), OUTBOX_DDL, Role::Reader).await;
     fixture.setup.use_small_limits();
     let outboxd = fixture.start_with_checkpoint().await;
@@ -285,9 +282,6 @@ async fn skip_after_kill(fixture: &Fixture, payload: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn audit_after_kill_leaves_out_a_skipped_event() {
-    if skip_before_postgres(15) {
-        return;
-    }
     let fixture = Fixture::new().await;
     skip_after_kill(&fixture, "'{}'").await;
 

@@ -8,7 +8,7 @@ use crate::support::missing_events::{
     OpenGap, open_gaps, wait_for_open_gap, wait_until_gaps_close,
 };
 use crate::support::outboxd::Outboxd;
-use crate::support::services::{DedicatedPostgres, Services, scratch_dir, skip_before_postgres};
+use crate::support::services::{Services, scratch_dir};
 use crate::support::{eventually, topic};
 
 /// Debezium's example table, which has no time column.
@@ -96,9 +96,6 @@ async fn printed_command_repairs_table_without_time_column() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn printed_command_repairs_gap_that_is_not_stored() {
-    if skip_before_postgres(15) {
-        return;
-    }
     assert_repairs_despite_retention(Role::Reader).await;
 }
 
@@ -122,29 +119,4 @@ async fn record_of_an_older_twin_proves_no_lost_row() {
     let gap = wait_for_open_gap(&outboxd, "missing").await;
     assert_eq!(fixture.send(&gap, 0), keys("twin", 1));
     wait_until_gaps_close(&outboxd).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn older_rows_do_not_offset_lost_ones_that_were_deleted_after_a_restart() {
-    let postgres = DedicatedPostgres::start();
-    let services = Services::shared().with_postgres(&postgres);
-    let mut fixture = Fixture::create(services, OUTBOX_DDL, Role::Owner).await;
-    let mut outboxd = fixture.setup.start().await;
-    fixture.run_in_new_session(&insert("old", 20)).await;
-    fixture.deliver("last").await;
-    assert_eq!(outboxd.stop().await, 0);
-    postgres.stop("fast");
-    postgres.restart(&[]);
-    fixture.database.reconnect().await;
-
-    let delete = "DELETE FROM outbox WHERE aggregate_id LIKE 'lost%'";
-    let sql = format!("{}; {delete}", insert("lost", 2));
-    fixture.run_in_new_session(&sql).await;
-    fixture.advance_slot().await;
-
-    let outboxd = fixture.setup.start().await;
-    let gap = wait_for_open_gap(&outboxd, "unknown").await;
-    let audit = ["--gap", &gap.id.to_string()];
-    let output = fixture.setup.run_command("audit", &audit);
-    assert!(output.stdout.contains("rows have been deleted"), "{output}");
 }

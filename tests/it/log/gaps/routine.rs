@@ -8,7 +8,7 @@ use crate::log::gap_matrix::comment;
 use crate::support::database::OUTBOX_DDL;
 use crate::support::missing_events::{run_as_printed, wait_for_open_gap};
 use crate::support::restricted_kafka::login_options;
-use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services, skip_before_postgres};
+use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services};
 use crate::support::{eventually, topic};
 
 /// Lets the slot pass `sql`, either by delivering it before a kill, or by being advanced afterwards.
@@ -100,9 +100,6 @@ async fn denied_topic_hides_no_loss_in_another() {
 /// A restored copy of the server would look the same, and have events with older transaction IDs.
 #[tokio::test(flavor = "multi_thread")]
 async fn kill_and_a_restart_of_the_server_leave_the_period_listed() {
-    if skip_before_postgres(15) {
-        return;
-    }
     let postgres = DedicatedPostgres::start();
     let services = Services::shared().with_postgres(&postgres);
     let mut fixture = Fixture::create(services, OUTBOX_DDL, Role::Owner).await;

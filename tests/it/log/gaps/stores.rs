@@ -52,6 +52,15 @@ impl Fixture {
         self.write_and_delete("lost").await;
     }
 
+    /// Asserts that a start waits for the command that replaces the slot, and runs that.
+    fn refuse_and_resume(&self) {
+        let (code, log) = self.setup.run_until_exit();
+        assert!(code == 3 && log.contains("holds every event"), "{log}");
+        self.setup
+            .run_command("setup", &["--apply", "--resume"])
+            .assert_exit(0, &[]);
+    }
+
     /// Makes the stopped connector miss an event, and returns the gap that its next start opens.
     async fn open_gap(&self) -> String {
         self.write_and_delete("lost").await;
@@ -125,6 +134,7 @@ async fn topic_reveals_a_slot_that_was_dropped_during_a_stop() {
     fixture.lose_event(fixture.setup.start().await).await;
 
     fixture.list_gaps().assert_exit(1, &["will open a gap"]);
+    fixture.refuse_and_resume();
     fixture.assert_gap_lasts_until_closed().await;
 
     // Kafka Connect requires a name and a partition, and objects without nested values.
@@ -206,6 +216,7 @@ async fn open_gap_moves_with_ownership_and_settings() {
         .setup
         .set("offset.storage.topic", &format!("{name}-offsets-1"));
     fixture.lose_event(fixture.setup.start().await).await;
+    fixture.refuse_and_resume();
     let outboxd = fixture.setup.start().await;
     let id = wait_for_open_gap(&outboxd, "unknown").await.id;
     fixture.stop(outboxd).await;
@@ -331,13 +342,16 @@ async fn unavailable_topic_delays_neither_a_stop_nor_a_new_position() {
     proxy.set_fault(Fault::Cut);
     fixture.lose_event(outboxd).await;
 
-    let outboxd = fixture.setup.spawn();
+    let mut outboxd = fixture.setup.spawn();
     outboxd.wait_for_cause("broker_unavailable").await;
     let holding_slot = holding_slot_of(&fixture.database, &fixture.database.name).await;
     assert_eq!(slots(&fixture.database).await, Some(holding_slot));
     fixture.write_and_delete("held").await;
 
     proxy.set_fault(Fault::None);
+    assert_eq!(outboxd.wait_for_exit().await, 3);
+    fixture.refuse_and_resume();
+    let outboxd = fixture.setup.start().await;
     assert_eq!(keys_until(&fixture.database, "held").await, ["held"]);
     wait_for_open_gap(&outboxd, "unknown").await;
 }
@@ -495,6 +509,7 @@ async fn former_topic_is_found_among_those_of_other_teams() {
 
     fixture.setup.set("offset.storage.topic", "our-offsets");
     fixture.lose_event(fixture.setup.start().await).await;
+    fixture.refuse_and_resume();
     let outboxd = fixture.setup.start().await;
     let id = wait_for_open_gap(&outboxd, "unknown").await.id;
     fixture.stop(outboxd).await;
@@ -559,6 +574,7 @@ async fn new_name_and_prefix_after_a_crash_hide_no_lost_slot() {
     }
 
     fixture.setup.set("topic.prefix", "renamed");
+    fixture.refuse_and_resume();
     wait_for_open_gap(&fixture.setup.start().await, "unknown").await;
 }
 

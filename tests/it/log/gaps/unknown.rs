@@ -82,28 +82,41 @@ async fn old_rows_updated_during_gap_are_not_sent() {
     assert_eq!(wait_for_open_gap(&outboxd, "unknown").await.id, gap.id);
 }
 
-/// The server counts nothing, and one older row is left behind.
+/// The server counts nothing, and one older row is left behind in any case.
 #[tokio::test(flavor = "multi_thread")]
 async fn gap_closes_only_while_the_last_delivered_rows_exist() {
-    let fixture = Fixture::new().await;
-    let name = &fixture.database.name;
-    let stop_counting = format!("ALTER DATABASE {name} SET track_counts = off");
-    fixture.database.execute(&stop_counting).await;
+    for (deleted, code, text) in [("none", 0, "closed"), ("older-1", 1, "have been deleted")] {
+        let fixture = Fixture::new().await;
+        let name = &fixture.database.name;
+        let stop_counting = format!("ALTER DATABASE {name} SET track_counts = off");
+        fixture.database.execute(&stop_counting).await;
 
+        let mut outboxd = fixture.start_with_checkpoint().await;
+        fixture.deliver("left").await;
+        fixture.deliver("older").await;
+        pause(&mut outboxd).await;
+        let delete = format!("DELETE FROM outbox WHERE aggregate_id = '{deleted}'");
+        let sql = format!("{}; {delete}", insert("lost", 1));
+        fixture.run_unpublished(&sql).await;
+        outboxd.send_control("resume").await;
+
+        let gap = wait_for_open_gap(&outboxd, "missing").await;
+        gap.run_command().assert_exit(code, &[text]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn truncated_table_closes_no_gap_although_it_reuses_its_ids() {
+    let fixture = Fixture::new().await;
     let mut outboxd = fixture.start_with_checkpoint().await;
-    fixture.deliver("left").await;
     fixture.deliver("older").await;
     pause(&mut outboxd).await;
     fixture.run_unpublished(&insert("lost", 1)).await;
-    let hide = "CREATE TABLE moved AS SELECT * FROM outbox WHERE aggregate_id = 'older-1';
-                DELETE FROM outbox WHERE aggregate_id = 'older-1'";
-    fixture.database.execute(hide).await;
+    let refill = "CREATE TABLE kept AS SELECT * FROM outbox WHERE aggregate_id = 'older-1';
+                  TRUNCATE outbox; INSERT INTO outbox SELECT * FROM kept";
+    fixture.database.execute(refill).await;
     outboxd.send_control("resume").await;
 
-    let gap = wait_for_open_gap(&outboxd, "missing").await;
-    gap.run_command().assert_exit(1, &["have been deleted"]);
-
-    let restore = "INSERT INTO outbox SELECT * FROM moved";
-    fixture.database.execute(restore).await;
-    gap.run_command().assert_exit(0, &["closed"]);
+    let gap = wait_for_open_gap(&outboxd, "unknown").await;
+    gap.run_command().assert_exit(1, &["truncated"]);
 }

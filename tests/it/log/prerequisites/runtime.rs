@@ -165,7 +165,9 @@ async fn invalidated_slot_fails_running_connector() {
         .with_postgres(&postgres)
         .with_kafka(&kafka);
     let database = TestDatabase::with_outbox(services).await;
-    let outboxd = Setup::new(&database).start().await;
+    let mut setup = Setup::new(&database);
+    setup.set("outboxd.on.lost.slot", "wait");
+    let outboxd = setup.start().await;
     database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;
     // An unacknowledged event keeps the slot from advancing.

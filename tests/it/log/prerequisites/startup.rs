@@ -154,6 +154,7 @@ async fn lost_slot_is_reported_with_gap_and_not_recreated() {
     })
     .await;
     setup.set("snapshot.mode", "initial");
+    setup.set("outboxd.on.lost.slot", "wait");
     assert_startup_fails(
         &database,
         &setup,
@@ -182,7 +183,7 @@ async fn lost_slot_is_reported_with_gap_and_not_recreated() {
     exceed_wal_keep_size(&database).await;
     assert_startup_fails(&database, &setup, &["was invalidated too"]).await;
     let resume = setup.run_command("setup", &["--apply", "--resume"]);
-    resume.assert_exit(0, &["no position was held"]);
+    resume.assert_exit(0, &["at the held position"]);
     assert_eq!(slots(&database).await.as_ref(), Some(&database.name));
 }
 

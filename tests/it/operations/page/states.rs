@@ -176,6 +176,7 @@ async fn page_labels_every_state_correctly() {
     let mut setup = Setup::new(&database);
     setup.set("database.user", "relay");
     setup.set("outboxd.ready.max.unacknowledged.ms", "500");
+    setup.set("outboxd.on.lost.slot", "wait");
     let outboxd = setup.spawn();
     let fragments = [">not delivering<", "is blocked by", "pg_terminate_backend"];
     snapshots

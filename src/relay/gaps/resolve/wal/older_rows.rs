@@ -14,6 +14,7 @@ use crate::model::finding::Finding;
 use crate::model::{Cause, TableName, advice, list_names};
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::Gap;
+use crate::relay::gaps::resolve::audit::GapAudit;
 use crate::relay::gaps::resolve::resolver::{AUDIT_LOCK, run_on_thread};
 use crate::relay::gaps::wal::State;
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
@@ -131,9 +132,8 @@ async fn judge(
 
 /// Without a store, only the topics can tell a lost slot from a first start.
 async fn judge_missing_slot(config: &PostgresSettings, database: Database) -> OlderRowsVerdict {
-    let comparison = Box::pin(compare_topics(config, database));
-    let topics = timeout(BRIEF_AUDIT_TIMEOUT, comparison).await;
-    if !matches!(topics, Ok(Ok(Topics::LackNone | Topics::LackSome))) {
+    let audit = timeout(BRIEF_AUDIT_TIMEOUT, Box::pin(audit_rows(config, database))).await;
+    if !matches!(audit, Ok(Ok(Some(result))) if result.audit.counts.delivered > 0) {
         return OlderRowsVerdict::default();
     }
 
@@ -188,7 +188,10 @@ async fn has_stream_offset(config: &PostgresSettings) -> bool {
     matches!(offset, Ok(OffsetLookup::There(offset)) if !offset.in_snapshot)
 }
 
-async fn compare_topics(config: &PostgresSettings, database: Database) -> Result<Topics, Failure> {
+async fn audit_rows(
+    config: &PostgresSettings,
+    database: Database,
+) -> Result<Option<GapAudit>, Failure> {
     let now = database.observe(&config.source, &[]).await?;
     drop(database);
 
@@ -202,7 +205,11 @@ async fn compare_topics(config: &PostgresSettings, database: Database) -> Result
         ..Gap::default()
     };
     let _lock = AUDIT_LOCK.lock().await;
-    let Some(result) = audit_within_limits(config, &snapshot_rows).await? else {
+    audit_within_limits(config, &snapshot_rows).await
+}
+
+async fn compare_topics(config: &PostgresSettings, database: Database) -> Result<Topics, Failure> {
+    let Some(result) = audit_rows(config, database).await? else {
         return Ok(Topics::Unknown);
     };
 

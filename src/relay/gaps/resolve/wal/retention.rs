@@ -1,7 +1,7 @@
 //! Decides whether the outbox tables still contain every row that was written in a gap.
 //!
 //! An audit sees only the rows that exist. The [witnesses](super::witnesses) show that a table keeps its
-//! rows. A new outbox has none, so its gap ends unless something shows a deletion.
+//! rows. A new or idle outbox has none, so it counts as kept unless something shows a deletion.
 
 use std::collections::HashMap;
 
@@ -21,6 +21,8 @@ use crate::source::table::{OutboxFacts, RowCondition, RowSelection};
 pub(super) struct Changes {
     /// The number of new rows below which some were deleted. It is 0 without any sign of a deletion.
     expected_rows: u64,
+    /// Whether rows have been deleted, or were before the statistics were reset.
+    may_have_deleted: bool,
     has_new_files: bool,
     /// Whether older rows may have a transaction id from that period.
     pub(super) may_have_rewritten: bool,
@@ -49,6 +51,7 @@ impl Changes {
 
         // After a reset, whatever the application did before is assumed to have continued.
         let had_updates = comparable.is_none() && before.is_some_and(|before| before.updated > 0);
+        let had_deletions = comparable.is_none() && before.is_some_and(|before| before.deleted > 0);
         // An application may have begun to delete its rows at once. The count of inserts lags, and includes
         // those that were rolled back, so it shows that only if most are gone.
         let has_deletions = before.is_some() && now.deleted > start.deleted;
@@ -60,6 +63,7 @@ impl Changes {
             } else {
                 0
             },
+            may_have_deleted: had_deletions || now.deleted > start.deleted,
             has_new_files,
             may_have_rewritten: has_new_files || had_updates || now.updated > start.updated,
             unseen: Operations::INSERTS,
@@ -81,6 +85,7 @@ impl Changes {
 
         Self {
             expected_rows,
+            may_have_deleted: expected_rows > 0,
             has_new_files: now.is_rewritten,
             may_have_rewritten: now.is_rewritten || now.updated > 0,
             unseen: Operations {
@@ -179,8 +184,22 @@ async fn find_doubt(
     if gap.has_only_new_tables {
         return Ok(None);
     }
+    if changes.has_new_files {
+        // Its new rows can have the witnesses' IDs.
+        let reason = "an outbox has been added, truncated or rewritten since the gap began";
+        return Ok(Some(reason.to_owned()));
+    }
+
+    let mut names = tables.iter().map(|outbox| &outbox.table.name);
+    if let Some(name) = names.find(|name| gap.since.witnesses.of(name).is_empty())
+        && (changes.may_have_deleted || !database.counts_rows().await?)
+    {
+        return Ok(Some(format!(
+            "no earlier row of {name} is on record as delivered, so nothing shows that the table keeps its rows"
+        )));
+    }
     let ids = Vec::from_iter(tables.iter().map(|outbox| outbox.table.id));
-    find_missing_witness(gap, &ids, rows, tails, changes.has_new_files).await
+    find_missing_witness(gap, &ids, rows, tails).await
 }
 
 /// Returns a reason if the gap may contain events from outside the tables that still exist.
@@ -250,7 +269,7 @@ mod tests {
     use crate::relay::wal::findings::samples;
 
     #[test]
-    fn statistics_only_add_doubt() {
+    fn statistics_suggest_deletions_and_rewrites() {
         let activity = |[inserted, updated, deleted]: [u64; 3], files, since| TableActivity {
             inserted,
             updated,
@@ -261,16 +280,20 @@ mod tests {
         };
         let before = activity([10, 0, 5], 1, 1);
         for (now, expected) in [
-            (activity([14, 0, 5], 1, 1), (0, false)),
-            (activity([14, 1, 6], 1, 1), (2, true)),
+            (activity([14, 0, 5], 1, 1), (0, false, false)),
+            (activity([14, 1, 6], 1, 1), (2, true, true)),
             // The table was truncated, rewritten or recreated.
-            (activity([14, 0, 5], 2, 1), (0, true)),
+            (activity([14, 0, 5], 2, 1), (0, false, true)),
             // The server crashed or failed over.
-            (activity([14, 0, 0], 1, 2), (0, false)),
-            (activity([14, 0, 3], 1, 2), (7, false)),
+            (activity([14, 0, 0], 1, 2), (0, true, false)),
+            (activity([14, 0, 3], 1, 2), (7, true, false)),
         ] {
             let changes = Changes::between(Some(&before), &now);
-            let result = (changes.expected_rows, changes.may_have_rewritten);
+            let result = (
+                changes.expected_rows,
+                changes.may_have_deleted,
+                changes.may_have_rewritten,
+            );
             assert_eq!(result, expected, "{now:?}");
         }
     }

@@ -9,14 +9,13 @@ use crate::relay::gaps::ledger::{Gap, RowTrace};
 use crate::relay::replay::Replay;
 use crate::source::table::{RowCondition, RowSelection, StoredRow};
 
-/// Returns a reason if one of these tables has no witness, or has lost one. `tails` limits the search in
+/// Returns a reason if one of these tables has lost a witness. `tails` limits the search in
 /// large tables.
 pub(super) async fn find_missing_witness(
     gap: &Gap,
     tables: &[RelationId],
     rows: &mut Replay,
     mut tails: HashMap<RelationId, RowCondition>,
-    has_new_files: bool,
 ) -> Result<Option<String>, Failure> {
     for table in &rows.tables {
         let (id, name) = (table.table.relation.id, table.table.name());
@@ -26,12 +25,6 @@ pub(super) async fn find_missing_witness(
 
         let witnesses = gap.since.witnesses.of(name);
         let mut unseen = Vec::from_iter(witnesses.iter().filter(|row| !row.is_cleaned()));
-        // Rows that cleanup has deleted cannot show that the table was truncated.
-        if witnesses.is_empty() || unseen.is_empty() && has_new_files {
-            return Ok(Some(format!(
-                "no earlier row of {name} is on record as delivered, so nothing shows that the table keeps its rows"
-            )));
-        }
 
         // The order of commits is not that of transaction IDs.
         let xids = unseen.iter().map(|row| row.xid);

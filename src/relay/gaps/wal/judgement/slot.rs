@@ -227,7 +227,7 @@ fn fallback_mark(known: &KnownSlot<'_>, now: &Observation) -> Option<GapBoundary
     }
 
     let has_recovered = known.record.reads.since != now.reads.since;
-    let recovery_end = known.fork.or(now.recovery_end).filter(|_| has_recovered);
+    let recovery_end = known.fork.or(now.recovery_end.filter(|_| has_recovered));
     let common_end = recovery_end.unwrap_or(now.log_end).offset();
     if known.mark.lsn <= common_end {
         return None;

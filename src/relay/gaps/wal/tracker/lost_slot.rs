@@ -12,8 +12,8 @@ pub(in crate::relay::gaps::wal) struct Loss {
     /// Whether that is the recovery slot, and not a snapshot's holding slot.
     pub(in crate::relay::gaps::wal) has_recovery_slot: bool,
     pub(in crate::relay::gaps::wal) is_invalidated: bool,
-    /// Whether the store and the settings allow a repair that nobody has asked for.
-    pub(in crate::relay::gaps::wal) allows_repair: bool,
+    /// The circumstance in which the store or the settings forbid a repair that nobody has asked for.
+    pub(in crate::relay::gaps::wal) obstacle: Option<&'static str>,
 }
 
 impl Tracker {
@@ -56,19 +56,36 @@ impl Tracker {
         };
 
         // A slot that is merely gone may have been dropped on purpose, or to save the disk.
-        let is_accident = precedes_fork || loss.is_invalidated && is_same_timeline;
-        let is_repaired = loss.has_recovery_slot
-            && loss.allows_repair
-            && is_accident
-            && since.activity.is_some()
-            && !self.may_overlap_decision(&since);
+        let is_invalidated = loss.is_invalidated && is_same_timeline;
+        let obstacle = if loss.obstacle.is_some() {
+            loss.obstacle
+        } else if fork.is_none() && !is_invalidated {
+            Some("without a promotion or an invalidation")
+        } else if !(precedes_fork || is_invalidated)
+            || since.xid.is_none()
+            || since.activity.is_none()
+        {
+            Some("if its start is uncertain")
+        } else if self.may_overlap_decision(&since) {
+            Some("beside another gap")
+        } else {
+            None
+        };
+        let is_repaired = loss.has_recovery_slot && obstacle.is_none();
+        let reason = match obstacle.filter(|_| loss.has_recovery_slot) {
+            Some(obstacle) => format!(", which is not repaired unasked {obstacle}"),
+            None => String::new(),
+        };
 
         let period = match known {
             Some(known) => format!("between {known} and {}", slot.confirmed),
             None => format!("before {}", slot.confirmed),
         };
         let mut gap = Gap {
-            cause: format!("replication slot {} was lost {period}", self.settings.slot),
+            cause: format!(
+                "replication slot {} was lost {period}{reason}",
+                self.settings.slot
+            ),
             since,
             moved_to: Some(slot.confirmed.offset()),
             routing: self.stored_routing(),

@@ -51,7 +51,10 @@ async fn printed_command_delivers_the_held_events_exactly_once() {
 
     let resume = || Step::command(&log, "setup");
     deployment
-        .follow([resume(), resume(), Step::Start, resume()])
+        .follow_while_writing(
+            &[Rows::Deleted],
+            [resume(), resume(), Step::Start, resume()],
+        )
         .await;
     assert_only_the_gap_is_lost(&mut deployment).await;
 }

@@ -26,7 +26,7 @@ async fn lost_slot_runbook_keeps_an_intact_slot() {
     let mut deployment = deployment_after("").await;
     deployment.start().await;
 
-    let resume = block(&open("slot-lost", &deployment), "--resume");
+    let resume = block(&open("slot-lost", &deployment), "--apply --resume");
     deployment.follow([Step::Stop, resume, Step::Start]).await;
     deployment.assert_unharmed().await;
 }
