@@ -388,6 +388,11 @@ impl Deployment {
         self.unproven_gaps = gaps;
     }
 
+    /// Records that the row of this event has been written again.
+    pub fn expect_payload(&mut self, id: usize, payload: &str) {
+        payload.clone_into(&mut self.oracle.events[id - 1].payload);
+    }
+
     /// Closes the gaps that [`Self::repair_gaps`] could not, and thereby gives up their events.
     pub fn close_remaining_gaps(&mut self) {
         let gaps = std::mem::take(&mut self.unproven_gaps);

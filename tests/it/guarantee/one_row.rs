@@ -50,7 +50,7 @@ pub async fn skipped_id_is_used_again_and_lost(source: Box<dyn Source>) {
     let is_sent = deployment.source.resumes_with_rows();
     if is_sent {
         deployment.allow_duplicates();
-        "shorter".clone_into(&mut deployment.oracle.events[id - 1].payload);
+        deployment.expect_payload(id, "shorter");
     }
     deployment.write(OUTBOX, 1, Rows::Kept).await;
     deployment.start_with_printed_fix().await;
