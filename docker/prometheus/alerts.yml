@@ -95,8 +95,8 @@ groups:
           summary: The slot of connector {{ $labels.connector }} is lost or missing.
           meaning: >-
             Events after the slot's last position may not have been delivered, and nothing is sent
-            until the slot is replaced. A recovery slot normally holds a position from the time at
-            which outboxd noticed the loss, so only the events before that need to be recovered.
+            until the slot is replaced. A holding slot normally retains the events from the time at
+            which outboxd noticed the loss, so only those before that need to be recovered.
           action: >-
             Stop any job that deletes outbox rows, because only rows that are still in the table can
             be sent again. Then run outboxd check FILE for the fix.

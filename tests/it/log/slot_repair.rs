@@ -113,7 +113,8 @@ async fn invalidation_is_repaired_with_an_open_transaction_and_without_a_skipped
     let log = outboxd.log();
     assert!(!log.contains("in one transaction"), "{log}");
     let old_topic = format!("{}.old.events", site.database.name);
-    assert!(!topic::exists(&site.database.services.kafka, &old_topic));
+    let old_records = topic::read_all(&site.database.services.kafka, &old_topic);
+    assert_eq!(old_records.len(), 150);
 }
 
 /// The first transaction has the lower ID, but writes the later event.

@@ -101,7 +101,7 @@ impl Resume<'_> {
         ));
 
         if self.should_apply {
-            resumption.send().await?;
+            Box::pin(resumption.send()).await?;
             self.output.line(&format_args!("done: {rows}"));
         } else {
             self.output.line(&self.describe_alternative());

@@ -249,14 +249,14 @@ mod tests {
         now: Observation,
     }
 
-    /// Judges a slot that was recorded at 100 after five reads, and is now at this position.
-    fn reason(position: u64, change: impl FnOnce(&mut Case)) -> SlotReason {
+    /// Returns a slot that was recorded at 100 after five reads, and is now at this position.
+    fn case_at(position: u64) -> Case {
         let reads = SlotReads {
             transactions: 5,
             system: "1".to_owned(),
             since: 1,
         };
-        let mut case = Case {
+        Case {
             record: SlotRecord {
                 confirmed: Lsn::new(100),
                 oldest_running: Xid(7),
@@ -285,8 +285,11 @@ mod tests {
                 publication: None,
                 activity: TableActivity::default(),
             },
-        };
+        }
+    }
 
+    fn reason(position: u64, change: impl FnOnce(&mut Case)) -> SlotReason {
+        let mut case = case_at(position);
         change(&mut case);
         find_reason(&case.record, &case.slot, &case.now)
     }
@@ -324,6 +327,25 @@ mod tests {
         assert_eq!(reason(200, synchronised), SlotReason::AheadOfCheckpoint);
         assert_eq!(reason(200, reset_statistics), SlotReason::MovedWithoutReads);
         assert_eq!(reason(50, reset_statistics), SlotReason::BehindAndUnread);
+    }
+
+    #[test]
+    fn mark_beyond_the_fork_is_lost_although_the_statistics_are_kept() {
+        let case = case_at(200);
+        let known = KnownSlot {
+            record: &case.record,
+            fork: Some(Lsn::new(80)),
+            mark: GapBoundary {
+                lsn: 90,
+                xid: Some(7),
+                ..GapBoundary::default()
+            },
+            stored_mark: None,
+            moved_back_from: None,
+            is_lost: false,
+            may_have_unrecorded_reader: false,
+        };
+        assert_eq!(judge_slot(&known, &case.slot, &case.now).since.xid, None);
     }
 
     #[test]
