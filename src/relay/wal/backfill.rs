@@ -292,11 +292,14 @@ impl Backfiller<'_> {
         debt: &GapDebt<'_>,
         health: &mut DeliveryHealth<'_>,
     ) -> Result<DebtState, Failure> {
-        let (config, status, gap) = (self.config, self.status, debt.gap);
+        let config = self.config;
+        let status = self.status;
+        let gap = debt.gap;
         let omits_older_rows = config.source.snapshot == SnapshotMode::NoData;
         let first = gap.since.xid.filter(|_| omits_older_rows).map(Xid);
 
-        let (mut outboxes, mut has_copies) = (Vec::new(), false);
+        let mut outboxes = Vec::new();
+        let mut has_copies = false;
         let tables = debt.stream.tables.iter();
         for outbox in tables.filter(|outbox| gap.covers(&outbox.table.name)) {
             if let Some(first) = first {

@@ -20,7 +20,10 @@ pub(in crate::relay::wal) fn sort_outboxes(
     outboxes: &mut [OutboxFacts],
 ) {
     let listed = &config.source.tables;
-    if outboxes.iter().any(|it| listed.is_unrouted(&it.table.name)) {
+    if outboxes
+        .iter()
+        .any(|outbox| listed.is_unrouted(&outbox.table.name))
+    {
         outboxes.sort_by_cached_key(|outbox| listed.position(&outbox.table.name));
     }
 }
@@ -100,8 +103,10 @@ impl<'d> GapDebt<'d> {
     /// Leaves out the rows that a recreated outbox has from its predecessor. Returns whether that is
     /// uncertain for any.
     async fn omit_copies(&self, rows: &mut OutboxRows<'_>) -> Result<bool, Failure> {
-        let (reader, session) = (self.reader, self.reader.session());
-        let (table, selection) = (&rows.table, &mut rows.selection);
+        let reader = self.reader;
+        let session = self.reader.session();
+        let table = &rows.table;
+        let selection = &mut rows.selection;
         let name = table.name();
 
         // The rows of a connector's only outbox are audited even if they look restored.

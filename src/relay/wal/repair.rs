@@ -168,7 +168,8 @@ impl<'r> Repair<'r> {
 
     /// Sends the rows, stores that, and returns their number.
     async fn send(&self, mut sink: RepairSink<'_, '_>) -> Result<u64, Failure> {
-        let (config, status) = (sink.config, self.gaps.status());
+        let config = sink.config;
+        let status = self.gaps.status();
         let open = Box::pin(async {
             let (outboxes, has_copies) = self.period().select_in_order().await?;
             let rows = StoredRows::open(config, &*self.reader, outboxes, sink.space_limit).await?;

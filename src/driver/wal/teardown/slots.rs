@@ -57,7 +57,8 @@ pub(super) fn add_slot(
     match decision {
         Decision::Remove => {
             let sessions = Rc::clone(sessions);
-            let (store, name) = (store.clone(), name.clone());
+            let store = store.clone();
+            let name = name.clone();
             let action = async move {
                 // A store that refuses this, other than for a lock, could not take the verdict for a repair either.
                 let retire = async |database: &Database| store.retire(database).await;

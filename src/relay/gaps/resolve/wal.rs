@@ -6,7 +6,8 @@
 //! - `forecast` reports what a start will miss, and `older_rows` judges the rows before another tool's slot.
 //!
 //! An audit waits until the gap's writers have ended. The result stays unknown if the outboxes' witnesses
-//! are gone, or if the period may have events without a row. The server's statistics can only add doubt.
+//! are gone, or if the period may have events without a row. The server's statistics add doubt, and stand in
+//! for the witnesses of an outbox that has none.
 //!
 //! A server that was restarted during the gap may be a restored copy, which reuses transaction IDs,
 //! so the rows are then selected by their times. The audit after a kill or a change of the

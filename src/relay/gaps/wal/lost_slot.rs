@@ -130,13 +130,15 @@ impl Gaps {
         }
 
         let lost = database.slot_facts(&self.source().slot).await?;
+        let obstacle = if state.is_writable() {
+            state.stored.find_repair_obstacle(&self.0.config)
+        } else {
+            Some("without a store")
+        };
         let loss = Loss {
             has_recovery_slot: *slot == self.source().slot.recovery(),
             is_invalidated: lost.is_some_and(|slot| slot.is_lost()),
-            obstacle: match state.is_writable() {
-                true => state.stored.find_repair_obstacle(&self.0.config),
-                false => Some("without a store"),
-            },
+            obstacle,
         };
         Ok(self.tracker_for_change().hold(&now, loss))
     }

@@ -262,7 +262,8 @@ impl Stored {
     /// Returns the circumstance in which these settings may not send a lost slot's rows unasked. They must be
     /// those of its last reader, because a physical clone has the same system and the same state.
     pub(super) fn find_repair_obstacle(&self, config: &PostgresSettings) -> Option<&'static str> {
-        let Some(checkpoint) = self.gaps.checkpoint.iter().find(|it| it.address.is_some()) else {
+        let checkpoint = self.gaps.checkpoint.as_ref();
+        let Some(checkpoint) = checkpoint.filter(|checkpoint| checkpoint.address.is_some()) else {
             return Some("before this release has read the slot");
         };
 

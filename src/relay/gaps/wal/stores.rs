@@ -168,10 +168,14 @@ impl WalStore {
         self.0
             .has_seen_new_database
             .fetch_or(is_new, Ordering::Relaxed);
-        *self.0.found_position.lock() = stream.slot.as_ref().and_then(|it| it.confirmed_flush_lsn);
+        let position = stream
+            .slot
+            .as_ref()
+            .and_then(|slot| slot.confirmed_flush_lsn);
+        *self.0.found_position.lock() = position;
 
         let is_hurried = !has_slot && !self.0.was_hurried.load(Ordering::Relaxed);
-        let limit = is_hurried.then(|| self.patience());
+        let limit = is_hurried.then(|| self.optional_read_timeout());
         let state = self.refresh_within(database, limit).await?;
 
         let has_given_up = is_hurried && !state.is_known();
@@ -180,7 +184,7 @@ impl WalStore {
     }
 
     /// Returns the time for which a start waits for the topic if it can go on without it.
-    fn patience(&self) -> Duration {
+    fn optional_read_timeout(&self) -> Duration {
         if self.has_tried_topic() {
             PROMPT_TIMEOUT
         } else {
@@ -199,7 +203,7 @@ impl WalStore {
             _ if self.depends_on_former_topic(&comments) => limit,
             _ if !self.may_have_left_topic(&comments) => return Ok(self.state(&comments, true)),
             _ if self.0.is_command => Some(FORMER_TIMEOUT),
-            _ => Some(self.patience()),
+            _ => Some(self.optional_read_timeout()),
         };
 
         let load = Box::pin(self.load_topic(database));

@@ -319,7 +319,8 @@ impl WalRelay<'_> {
 
     /// Sends the rows that a lost slot may have had, after any records that are still in flight.
     async fn repair(&mut self, session: Box<dyn SlotSession>, stop: &Stop) -> Result<(), Failure> {
-        let (config, status) = (self.config, self.status);
+        let config = self.config;
+        let status = self.status;
         status.set_starting();
         let mut translator = self.translator()?;
         let Some(repair) = status

@@ -36,7 +36,8 @@ impl<'r> SlotResumption<'r> {
         servers: Arc<dyn SlotServer>,
         survey: &'r Survey,
     ) -> Result<Option<Self>, Failure> {
-        let (stream, stored) = (&survey.facts.stream, &survey.stored);
+        let stream = &survey.facts.stream;
+        let stored = &survey.stored;
         let gaps = Gaps::detached_on(&survey.store, servers);
         gaps.set_facts(stream, stored, exclusions(stream, stored, survey.config()));
         gaps.recall(database).await?;
@@ -103,7 +104,8 @@ impl<'r> SlotResumption<'r> {
         if let Some(unavailable) = self.survey.state.wait() {
             return Err(unavailable.into());
         }
-        let (source, server) = (&self.survey.config().source, self.database.server());
+        let source = &self.survey.config().source;
+        let server = self.database.server();
         let session = self.gaps.servers().connect(source, Some(server)).await?;
         Repair::begin(&self.gaps, session).await
     }

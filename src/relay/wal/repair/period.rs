@@ -64,7 +64,8 @@ impl<'p> Period<'p> {
         let ids = Vec::from_iter(outboxes.iter().map(|outbox| outbox.table.id));
         let mut facts = self.debt.reader.session().order_facts(&ids).await?;
 
-        let (mut selected, mut has_copies) = (Vec::new(), false);
+        let mut selected = Vec::new();
+        let mut has_copies = false;
         for outbox in outboxes {
             let facts = facts.remove(&outbox.table.id).unwrap_or_default();
             let column = facts.sequence_column.or(creation_time(config, outbox));
@@ -98,13 +99,15 @@ impl<'p> Period<'p> {
         &self,
         now: &Observation,
     ) -> Result<Option<String>, Failure> {
-        let (reader, since) = (self.debt.reader, &self.debt.gap.since);
+        let reader = self.debt.reader;
+        let since = &self.debt.gap.since;
         let (Some(first), Some(time), Some(before)) = (self.first, since.time, &since.activity)
         else {
             return Ok(Some("its start is unknown".to_owned()));
         };
 
-        let (mut has_rows, mut undated) = (false, Vec::new());
+        let mut has_rows = false;
+        let mut undated = Vec::new();
         for outbox in self.outboxes().await? {
             let period = vec![RowCondition::SinceTransaction(first)];
             let (mut rows, _) = self.debt.select(outbox, period).await?;

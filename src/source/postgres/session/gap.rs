@@ -111,27 +111,30 @@ pub(crate) fn not_written_by(xid: u32) -> RowCondition {
 /// An ID that looks 2^31 transactions old may instead be ahead of a restored server. It excludes no
 /// row, because an audit must not miss any.
 pub(crate) fn written_before(xid: Xid) -> RowCondition {
-    let since = xid.written_since_condition();
-    let condition = format!("NOT ({since} AND {} < 2147483648)", xid.age_sql());
+    let condition = format!("NOT ({})", certainly_written_since(xid));
     RowCondition::Delivered(DeliveredRows(condition))
+}
+
+fn certainly_written_since(xid: Xid) -> String {
+    let since = xid.written_since_condition();
+    format!("{since} AND {} < 2147483648", xid.age_sql())
 }
 
 /// Returns the condition for rows that were written before `xid`, or are not dated after this time, in Unix
 /// milliseconds.
 pub(crate) fn written_or_dated_before(xid: Xid, column: &str, time: i64) -> RowCondition {
-    let (column, seconds) = (escape_identifier(column), time / 1000);
-    let is_later = format!(
-        "{} AND {} < 2147483648 AND {column} > pg_catalog.to_timestamp({seconds})",
-        xid.written_since_condition(),
-        xid.age_sql()
-    );
+    let column = escape_identifier(column);
+    let seconds = time / 1000;
+    let since = certainly_written_since(xid);
+    let is_later = format!("{since} AND {column} > pg_catalog.to_timestamp({seconds})");
     RowCondition::Delivered(DeliveredRows(format!("({is_later}) IS NOT TRUE")))
 }
 
 /// Returns the condition for rows that were written by `xid` or a later transaction, or that follow the
 /// first of those in this column.
 pub(crate) fn written_or_ordered_since(table: &Table, xid: Xid, column: &str) -> RowCondition {
-    let (column, since) = (escape_identifier(column), xid.written_since_condition());
+    let column = escape_identifier(column);
+    let since = xid.written_since_condition();
     // The offset keeps the server from walking through the column's whole index.
     let first = format!(
         "SELECT min(value) FROM (SELECT {column} AS value FROM {} WHERE {since} OFFSET 0) AS outboxd_period",

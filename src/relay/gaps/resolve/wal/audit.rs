@@ -149,10 +149,7 @@ impl GapAudit {
             }
         };
         let is_used = retention != Retention::Unused;
-        let doubt = match retention {
-            Retention::Doubtful(reason) => Some(reason),
-            Retention::Unused | Retention::Kept => None,
-        };
+        let doubt = retention.into_doubt();
 
         // Any other reason says more. Without one, a new outbox is no cause for a page.
         let blind_spot = if is_used && gap.has_only_new_tables && !database.counts_rows().await? {
@@ -300,7 +297,8 @@ async fn recheck(
 ) -> Result<Option<String>, Failure> {
     let database = Database::connect(&config.source).await?;
     let now = database.observe(&config.source, &ids(outboxes)).await?;
-    let [before, after] = [earlier, &now].map(|it| Changes::of_gap(gap, &it.activity));
+    let before = Changes::of_gap(gap, &earlier.activity);
+    let after = Changes::of_gap(gap, &now.activity);
 
     // An updated row has left the range of transactions that was compared. A paid debt has no range.
     if after.may_have_rewritten && !before.may_have_rewritten && !gap.is_paid() {
@@ -312,12 +310,8 @@ async fn recheck(
 
     let mut rows = open_rows(config, &[], false).await?;
     let tables = (&database, outboxes, &mut rows);
-    Ok(
-        match judge_retention(config, gap, tables, &now, limits).await? {
-            Retention::Doubtful(reason) => Some(reason),
-            Retention::Unused | Retention::Kept => None,
-        },
-    )
+    let retention = judge_retention(config, gap, tables, &now, limits).await?;
+    Ok(retention.into_doubt())
 }
 
 /// Returns the doubt that remains about a recreated outbox whose own rows have all been sent.

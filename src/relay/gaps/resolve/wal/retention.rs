@@ -107,6 +107,15 @@ pub(super) enum Retention {
     Doubtful(String),
 }
 
+impl Retention {
+    pub(super) fn into_doubt(self) -> Option<String> {
+        match self {
+            Self::Doubtful(reason) => Some(reason),
+            Self::Unused | Self::Kept => None,
+        }
+    }
+}
+
 /// Judges the gap's tables among these outboxes, which `rows` reads.
 pub(super) async fn judge_retention(
     config: &PostgresSettings,
@@ -115,7 +124,11 @@ pub(super) async fn judge_retention(
     now: &Observation,
     limits: Option<AuditLimits>,
 ) -> Result<Retention, Failure> {
-    let mut tables = Vec::from_iter(outboxes.iter().filter(|it| gap.covers(&it.table.name)));
+    let mut tables = Vec::from_iter(
+        outboxes
+            .iter()
+            .filter(|outbox| gap.covers(&outbox.table.name)),
+    );
     if let Some(reason) = find_events_without_table(config, gap, tables.len()) {
         return Ok(Retention::Doubtful(reason.to_owned()));
     }

@@ -18,7 +18,8 @@ pub(super) async fn find_missing_witness(
     mut tails: HashMap<RelationId, RowCondition>,
 ) -> Result<Option<String>, Failure> {
     for table in &rows.tables {
-        let (id, name) = (table.table.relation.id, table.table.name());
+        let id = table.table.relation.id;
+        let name = table.table.name();
         if !tables.contains(&id) {
             continue;
         }
