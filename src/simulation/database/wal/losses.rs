@@ -94,25 +94,29 @@ impl State {
         self.judge_repairs();
     }
 
-    /// Requires a record of each row that a gap has excused, once it says that its rows were sent.
+    /// Requires a record of each row that a gap has excused, once it says that its rows were sent. A table
+    /// that awaits its backfill is judged after that, because its older rows must come first.
     fn judge_repairs(&mut self) {
         let gaps = self.open_gaps_in(self.stores.last_written);
         let existing = self.existing_rows(u64::MAX);
         for gap in gaps.iter().filter(|gap| gap["repair"] == "sent") {
-            if !self
-                .repaired
-                .insert(gap["id"].to_string() + &gap["moved_to"].to_string())
-            {
-                continue;
-            }
-            self.world.on_reached("database", Milestone::RepairedSlot);
+            for table in 0..OUTBOXES.len() {
+                let awaits_backfill =
+                    |gap: &Value| gap["backfill"]["state"] == "pending" && lists_table(gap, table);
+                let repair = format!("{} {} {table}", gap["id"], gap["moved_to"]);
+                if gaps.iter().any(awaits_backfill) || !self.repaired.insert(repair) {
+                    continue;
+                }
+                self.world.on_reached("database", Milestone::RepairedSlot);
 
-            for (xid, row) in self.in_gaps.iter().flatten() {
-                let is_sendable = existing.iter().any(|(_, it)| it.number == row.number)
-                    && self.catalog.published(row.table).is_some();
-                if is_sendable && covers(gap, *xid, row, &[], None) {
-                    let verdict = self.world.oracle().on_repaired(row.number);
-                    self.world.judge(verdict);
+                for (xid, row) in self.in_gaps.iter().flatten() {
+                    let is_sendable = row.table == table
+                        && existing.iter().any(|(_, other)| other.number == row.number)
+                        && self.catalog.published(table).is_some();
+                    if is_sendable && covers(gap, *xid, row, &[], None) {
+                        let verdict = self.world.oracle().on_repaired(row.number);
+                        self.world.judge(verdict);
+                    }
                 }
             }
         }
@@ -191,10 +195,9 @@ fn covers(
         return false;
     }
 
-    let name = OUTBOXES[row.table].table.name.to_string();
     let tables = gap["tables"].as_array().unwrap();
     let has_all_tables = tables.is_empty() && gap["backfill"].is_null();
-    let has_table = has_all_tables || tables.iter().any(|table| *table == name);
+    let has_table = has_all_tables || lists_table(gap, row.table);
 
     // Transaction IDs count only on their own system, so an audit compares all rows.
     if gap["system"] == "" {
@@ -212,6 +215,12 @@ fn covers(
         gap["until_xid"].as_u64().unwrap()
     };
     has_table && (since..until).contains(&u64::from(xid))
+}
+
+fn lists_table(gap: &Value, table: usize) -> bool {
+    let name = OUTBOXES[table].table.name.to_string();
+    let tables = gap["tables"].as_array().unwrap();
+    tables.iter().any(|table| *table == name)
 }
 
 /// Returns whether the gap says that the existing rows are sent, or will be.
