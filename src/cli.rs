@@ -16,6 +16,7 @@ mod man;
 mod monitoring;
 #[cfg(test)]
 mod reference;
+mod replicas;
 mod report;
 mod run;
 mod runbook;

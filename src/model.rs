@@ -38,6 +38,7 @@ mod outbox;
 pub(crate) mod own_offset;
 mod partitioner;
 mod pattern_list;
+mod pause;
 mod problem;
 mod properties;
 mod quantity;
@@ -45,6 +46,7 @@ mod rate_limit;
 mod record;
 mod registration;
 mod renewal;
+mod replica_address;
 mod row;
 mod row_checksum;
 mod schema_metadata;
@@ -93,7 +95,7 @@ pub(crate) use error_chain::ErrorChain;
 pub use finding::Fix;
 pub(crate) use finding::{advice, sql};
 pub(crate) use gap::{GapAuditOptions, GapPeriod, GapState, GapView};
-pub(crate) use identity::{ConnectorIdentity, short_digest};
+pub(crate) use identity::{ConnectorIdentity, LeaseHolder, short_digest};
 pub(crate) use inline_text::InlineText;
 pub use java_pattern::{
     Case, JavaPattern, JavaReplacement, MatchError, PatternError, ReplacementError,
@@ -116,6 +118,7 @@ pub(crate) use name_list::{MAX_LISTED_NAMES, list_names};
 pub use outbox::Outbox;
 pub(crate) use partitioner::Partitioner;
 pub use pattern_list::{NameFilter, PatternList, PatternListError};
+pub(crate) use pause::{PauseReach, PauseRequest};
 pub(crate) use problem::{Cause, Problem, ProblemSeverity};
 pub(crate) use properties::{MessageProperty, Properties};
 pub(crate) use quantity::{format_age, quantity};
@@ -126,6 +129,7 @@ pub(crate) use registration::{
     HIDDEN_VALUE, SubmittedConfig, TargetState, registered_argument, registered_name,
 };
 pub use renewal::Renewal;
+pub(crate) use replica_address::{ReplicaAddress, host_name};
 pub(crate) use row::RowDefect;
 pub use row::{Column, Relation, RelationId, Row, TypeOid, Value};
 pub(crate) use row_checksum::RowChecksum;

@@ -25,6 +25,7 @@ mod monitor;
 pub(crate) mod open_files;
 mod overview;
 mod page;
+mod pause;
 mod progress;
 mod quarkus;
 mod readiness;
@@ -65,6 +66,7 @@ pub(crate) use traces::{
 };
 
 pub(crate) use blockers::BlockerView;
+pub(crate) use control::PauseWriter;
 pub(crate) use freshness::Freshness;
 pub(crate) use progress::AttemptStage;
 pub(crate) use reports::{ConnectorReport, Involvement, ReportedState};

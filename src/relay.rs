@@ -23,6 +23,7 @@ pub(crate) mod failpoint;
 pub mod findings;
 mod gaps;
 mod offsets;
+mod pause;
 mod peers;
 mod planned;
 mod poll;
@@ -63,6 +64,7 @@ pub(crate) use gaps::wal::{
 };
 pub use offsets::OffsetLookup;
 pub(crate) use offsets::{return_offset, worker_offset};
+pub(crate) use pause::{store_log_pause, store_wal_pause};
 pub use planned::PlannedTable;
 pub(crate) use poll::{
     BacklogReport, PolledOutboxes, TableGuard, check_polled_tables, check_with_backlogs,

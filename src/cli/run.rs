@@ -244,6 +244,7 @@ fn status_factory(monitor: &Monitor, exporter: Option<Arc<SpanExporter>>) -> Sta
         let status = monitor.add_connector_with_database(connector_info(config), database);
         status.announce_first_delivery();
         status.set_event_finder(events::finder::event_finder(config));
+        status.set_pause_writer(super::replicas::pause_writer(config));
         if let Some((exporter, source)) = exporter.as_ref().zip(traces::span_source(config)) {
             exporter.attach(&status, source);
         }
@@ -266,6 +267,7 @@ async fn serve(
         tracing::info!(
             "Metrics and health at http://{address} (status page, /metrics, /health/ready)."
         );
+        super::replicas::set_own_address(address).await;
         let server = server.with_access(access).with_registrar(registrar);
         tokio::spawn(server.serve(monitor.clone()));
         // The server sets its descriptors aside before the connectors can take them.

@@ -22,8 +22,8 @@ use crate::clock;
 use crate::config::{Connector, Environment};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{
-    BacklogTrend, Blocker, Cause, Fix, OldestEvent, Problem, ProblemSeverity, SlotName, format_age,
-    shell_word,
+    BacklogTrend, Blocker, Cause, Fix, OldestEvent, Problem, ProblemSeverity, ReplicaAddress,
+    SlotName, format_age, shell_word,
 };
 use crate::ops::SnapshotProgress;
 use crate::ops::{BlockerView, ConnectorInfo, ProblemView, Runbook};
@@ -45,8 +45,41 @@ impl InstanceArgs {
         given.map(str::to_owned).or_else(|| local_address(config))
     }
 
-    /// Asks the instance for the connector's problems.
+    /// Asks for the connector's problems. A standby refers the question to the active replica.
     pub(super) fn ask(&self, config: &Connector, sources: &ConfigArgs) -> CommandVerdict {
+        let mut verdict = self.ask_directly(config, sources);
+        let other = verdict.other_replica.as_ref();
+        let other = other.and_then(|address| ReplicaAddress::parse(address.as_bytes()));
+        let (Some(active), Some(doubt)) = (other, &mut verdict.doubt) else {
+            return verdict;
+        };
+
+        // Whoever can write to the database or the status topic can name this address, so it gets no token.
+        let response = http_get(
+            &format!("http://{active}/overview"),
+            &Environment::default(),
+        );
+        if let Ok((_, body)) = response {
+            let address = active.to_string();
+            let own = connector_info(config);
+            let is_certain = self.http.is_some() || !active.is_loopback();
+            let mut referred = CommandVerdict::from_overview(&body, &address, &own, is_certain);
+            if !referred.is_unknown() {
+                referred.direct_skips_to(&address);
+                return referred;
+            }
+        }
+
+        doubt.push_str(if active.is_loopback() {
+            ", which listens only on its own host (outboxd.http.host)"
+        } else {
+            ", which does not answer from here"
+        });
+        verdict
+    }
+
+    /// Asks only the instance at [`Self::address`].
+    pub(super) fn ask_directly(&self, config: &Connector, sources: &ConfigArgs) -> CommandVerdict {
         let Some(address) = self.address(config) else {
             return CommandVerdict::unknown("the configuration has no fixed HTTP port".to_owned());
         };
@@ -54,12 +87,16 @@ impl InstanceArgs {
         let is_given = self.http.is_some();
         let environment = is_given.then(|| sources.environment().ok()).flatten();
         let environment: Environment = environment.unwrap_or_default();
-        match http_get(&format!("http://{address}/overview"), &environment) {
-            Ok((_, body)) => {
-                CommandVerdict::from_overview(&body, &address, &connector_info(config), is_given)
-            }
-            Err(_) => CommandVerdict::unknown(format!("no instance responds at {address}")),
+        let Ok((_, body)) = http_get(&format!("http://{address}/overview"), &environment) else {
+            return CommandVerdict::unknown(format!("no instance responds at {address}"));
+        };
+
+        let own = connector_info(config);
+        let mut verdict = CommandVerdict::from_overview(&body, &address, &own, is_given);
+        if is_given {
+            verdict.direct_skips_to(&address);
         }
+        verdict
     }
 }
 
@@ -153,7 +190,7 @@ pub(super) struct CommandVerdict {
     pub(super) is_reading: bool,
     /// Whether the database shows that no instance does.
     pub(super) is_stopped: bool,
-    /// The worker ID of another replica that runs the connector.
+    /// The HTTP address of another replica that runs the connector.
     pub(super) other_replica: Option<String>,
     /// `None` unless the active instance has responded.
     pub(super) activity: Option<InstanceActivity>,
@@ -206,9 +243,6 @@ impl CommandVerdict {
         let mut blockers = connector.blockers;
         for blocker in &mut blockers {
             blocker.command = spell(blocker.event.skip_command());
-            if is_given {
-                blocker.command += &format!(" --http {}", shell_word(address));
-            }
         }
         Self {
             blockers,
@@ -222,6 +256,12 @@ impl CommandVerdict {
             described: Vec::new(),
             other_replica: connector.other_replica,
             doubt,
+        }
+    }
+
+    fn direct_skips_to(&mut self, address: &str) {
+        for blocker in &mut self.blockers {
+            blocker.command += &format!(" --http {}", shell_word(address));
         }
     }
 

@@ -7,6 +7,8 @@ use std::fmt;
 
 use openssl::sha::sha256;
 
+use super::replica_address::ReplicaAddress;
+
 /// A connector's name, and digests of the settings that decide which events it takes and where they
 /// go. Instances of different releases compare these, so the digests must not change.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,6 +26,30 @@ pub(crate) struct IdentityDifference {
     pub(crate) tables: bool,
     pub(crate) rows: bool,
     pub(crate) destination: bool,
+}
+
+/// The parts of the text with which an instance holds a lease. Earlier releases write fewer.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct LeaseHolder<'t> {
+    pub(crate) instance: &'t str,
+    pub(crate) address: Option<ReplicaAddress>,
+    pub(crate) connector: Option<ConnectorIdentity>,
+}
+
+impl<'t> LeaseHolder<'t> {
+    /// Reverses [`ConnectorIdentity::to_lease_holder`].
+    pub(crate) fn parse(text: &'t str) -> Self {
+        let (rest, identity) = text.rsplit_once(' ').unwrap_or((text, ""));
+        let connector = ConnectorIdentity::parse(identity);
+        let rest = if connector.is_some() { rest } else { text };
+
+        let (instance, address) = rest.rsplit_once(" @").unwrap_or((rest, ""));
+        Self {
+            instance,
+            address: ReplicaAddress::parse(address.as_bytes()),
+            connector,
+        }
+    }
 }
 
 impl ConnectorIdentity {
@@ -59,12 +85,12 @@ impl ConnectorIdentity {
         Self::from_bytes(&[&digests, name.as_bytes()].concat())
     }
 
-    /// Splits a lease's holder into the instance and, unless an earlier release wrote it, the
-    /// identity that follows after a space.
-    pub(crate) fn split_off(holder: &str) -> (&str, Option<Self>) {
-        let parts = holder.rsplit_once(' ');
-        let parts = parts.and_then(|(instance, text)| Some((instance, Some(Self::parse(text)?))));
-        parts.unwrap_or((holder, None))
+    /// Returns the text with which this instance holds a lease.
+    pub(crate) fn to_lease_holder(&self, instance: &str) -> String {
+        match ReplicaAddress::own() {
+            Some(address) => format!("{instance} @{address} {self}"),
+            None => format!("{instance} {self}"),
+        }
     }
 
     pub(crate) fn name(&self) -> Option<&str> {
@@ -168,15 +194,19 @@ mod tests {
             let identity = ConnectorIdentity::new(name, "t", "r", "d");
             let text = identity.to_string();
             assert!(!text.contains([' ', ';', '\n', '\'']) && text.len() < 100);
-            let holder = format!("my host {text}");
-            assert_eq!(
-                ConnectorIdentity::split_off(&holder),
-                ("my host", Some(identity.clone()))
-            );
+            let holder = format!("my host @10.0.0.7:8080 {text}");
+            let expected = LeaseHolder {
+                instance: "my host",
+                address: ReplicaAddress::parse(b"10.0.0.7:8080"),
+                connector: Some(identity.clone()),
+            };
+            assert_eq!(LeaseHolder::parse(&holder), expected);
+            let without_address = identity.to_lease_holder("my host");
+            assert_eq!(LeaseHolder::parse(&without_address).instance, "my host");
             let padded = [identity.to_bytes(), vec![0; 3]].concat();
             assert_eq!(ConnectorIdentity::from_bytes(&padded), Some(identity));
         }
-        assert_eq!(ConnectorIdentity::split_off("my host"), ("my host", None));
+        assert_eq!(LeaseHolder::parse("my host").instance, "my host");
         assert_eq!(ConnectorIdentity::from_bytes(&[1; 15]), None);
     }
 

@@ -32,7 +32,7 @@ use super::verdict::VerdictState;
 use crate::clock;
 use crate::model::{
     CaptureView, Cause, ClientStatistics, ConfirmedLsn, ConnectorClass, ErrorClass, GapView, Lsn,
-    Problem, SlotView, UnsentReason,
+    Problem, ReplicaAddress, SlotView, UnsentReason,
 };
 use crate::spelling::{Spelling, SpellingScope};
 
@@ -70,6 +70,8 @@ struct StatusInner {
     trend: Mutex<Trend>,
     /// The backlog of each polled table.
     tables: Mutex<BTreeMap<String, Arc<Mutex<TableBacklog>>>>,
+    /// The address of the replica for which this one has last stood by.
+    active_replica: Mutex<Option<ReplicaAddress>>,
     registration: OnceLock<Registration>,
     reset_topics: Mutex<Vec<(String, u64)>>,
     finder: OnceLock<Arc<EventFinder>>,
@@ -113,6 +115,7 @@ impl ConnectorStatus {
             progress: Mutex::default(),
             trend: Mutex::default(),
             tables: Mutex::default(),
+            active_replica: Mutex::default(),
             registration: OnceLock::new(),
             reset_topics: Mutex::default(),
             finder: OnceLock::new(),
@@ -281,6 +284,17 @@ impl ConnectorStatus {
     pub(crate) fn report_standby(&self, problem: Problem) {
         self.progress().on_standby();
         self.set_state(ConnectorHealthState::Standby(problem));
+    }
+
+    /// Records the address that the holder of the source shows, if any.
+    pub(crate) fn set_active_replica(&self, address: Option<ReplicaAddress>) {
+        *self.shared.active_replica.lock() = address;
+    }
+
+    /// Returns that address, while this replica stands by.
+    pub(super) fn active_replica(&self) -> Option<ReplicaAddress> {
+        let address = self.shared.active_replica.lock().clone();
+        address.filter(|_| self.is_on_standby())
     }
 
     /// Reports why this standby could not deliver after a takeover, or `None` if it could.

@@ -1,8 +1,15 @@
 //! Delivery of pause, resume and restart requests, and of new limits, to a relay.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
+
+use crate::model::{PauseReach, PauseRequest};
+
+/// A blocking callback that stores a pause (`true`) or a resume, or returns why it could not.
+pub(crate) type PauseWriter = dyn Fn(bool) -> Result<PauseReach, String> + Send + Sync;
 
 /// The desired state of a connector. The relay compares it with the state that it last applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -14,25 +21,47 @@ pub struct DesiredState {
 }
 
 /// A channel that carries the desired state from the HTTP handlers to the relay's thread.
-#[derive(Debug, Default)]
-pub(super) struct Control(watch::Sender<DesiredState>);
+#[derive(Default)]
+pub(super) struct Control {
+    state: watch::Sender<DesiredState>,
+    /// The latest stored request that this replica has applied.
+    applied: Mutex<Option<PauseRequest>>,
+    pub(super) pause_writer: OnceLock<Arc<PauseWriter>>,
+}
 
 impl Control {
     pub(super) fn pause(&self, paused: bool) {
-        self.0.send_modify(|state| state.paused = paused);
+        self.state.send_modify(|state| state.paused = paused);
+    }
+
+    /// Applies a stored request, unless it is from a read that a later request has overtaken.
+    pub(super) fn apply(&self, request: PauseRequest) {
+        let mut applied = self.applied.lock();
+        if *applied < Some(request) {
+            *applied = Some(request);
+            self.pause(request.is_paused);
+        }
+    }
+
+    pub(super) fn has_applied_request(&self) -> bool {
+        self.applied.lock().is_some()
+    }
+
+    pub(super) async fn wait_for_pause(&self) {
+        let _ = self.state.subscribe().wait_for(|state| state.paused).await;
     }
 
     pub(super) fn restart(&self) {
-        self.0.send_modify(|state| state.restarts += 1);
+        self.state.send_modify(|state| state.restarts += 1);
     }
 
     pub(super) fn desired_state(&self) -> DesiredState {
-        *self.0.borrow()
+        *self.state.borrow()
     }
 
     /// Waits until the desired state differs from the given state. Cancel-safe.
     pub(super) async fn wait_for_change(&self, last_seen: DesiredState) {
-        let mut receiver = self.0.subscribe();
+        let mut receiver = self.state.subscribe();
         // Cannot fail, because `self` owns the sender.
         let _ = receiver.wait_for(|state| *state != last_seen).await;
     }

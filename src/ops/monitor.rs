@@ -196,8 +196,11 @@ impl Monitor {
             connectors: connectors
                 .iter()
                 .map(|connector| {
-                    let runner = self.foreign_report(connector);
-                    connector.overview(now, runner.map(|report| report.worker_id))
+                    let other_replica = match self.foreign_report(connector) {
+                        Some(report) => Some(report.worker_id),
+                        None => connector.active_replica().as_ref().map(ToString::to_string),
+                    };
+                    connector.overview(now, other_replica)
                 })
                 .collect(),
             worker: self.worker_problem(),

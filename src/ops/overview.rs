@@ -87,7 +87,7 @@ pub(super) struct Overview {
     since: u64,
     /// The time at which the cause was first observed, in Unix seconds.
     cause_since: Option<u64>,
-    /// The worker ID of another replica that runs the connector.
+    /// The HTTP address of another replica that runs the connector.
     #[serde(skip_serializing_if = "Option::is_none")]
     other_replica: Option<String>,
     /// Human-readable description of the source.
@@ -256,10 +256,13 @@ impl ConnectorStatus {
         let holding_slot = self.slot_watch().holding_slot.clone();
         let watch = self.gap_watch().clone();
         let verdict = self.verdict(now);
-        let (connector, headline) = (
-            self.readiness_of(&verdict),
-            self.status_summary(&verdict, now),
-        );
+        let connector = self.readiness_of(&verdict);
+        let mut headline = self.status_summary(&verdict, now);
+        if let Some(address) = &other_replica
+            && self.is_on_standby()
+        {
+            headline.name_active_replica(address);
+        }
         let runbook = connector.cause.map(|cause| cause.runbook);
         let runbook_titles = (runbook.iter().chain(&headline.runbooks))
             .filter_map(|name| Some((*name, Runbook::find(Some(name))?.title())))

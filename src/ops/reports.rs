@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::clock;
-use crate::model::{AdvertisedAddress, HostPort};
+use crate::model::{AdvertisedAddress, HostPort, host_name};
 
 /// The age at which a report is void, because its replica would have repeated it.
 const MAX_REPORT_AGE: Duration = Duration::from_secs(45);
@@ -162,9 +162,4 @@ impl ReportBoard {
 
 fn is_recent(written_at: Duration) -> bool {
     clock::unix_time().saturating_sub(written_at) < MAX_REPORT_AGE
-}
-
-fn host_name() -> String {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname");
-    name.map_or("localhost".to_owned(), |name| name.trim().to_owned())
 }

@@ -50,7 +50,7 @@ impl ConnectorStatus {
     }
 
     /// Returns whether another instance has the log, or all polled tables.
-    pub(super) fn is_on_standby(&self) -> bool {
+    pub(crate) fn is_on_standby(&self) -> bool {
         let verdict = self.verdict(clock::now());
         let mut problems = verdict.stoppage.iter().chain(&verdict.others);
         problems.any(|problem| problem.cause == Cause::Standby)

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::health::ConnectorHealthState;
 use super::verdict::{Verdict, describe_retention};
 use super::{ConnectorStatus, Runbook};
-use crate::model::{Cause, GapState, Problem, ProblemSeverity, format_age};
+use crate::model::{Cause, GapState, Problem, ProblemSeverity, ReplicaAddress, format_age};
 
 /// A short status label with its colour and notes.
 #[derive(Debug, Serialize)]
@@ -23,6 +23,18 @@ pub(super) struct StatusSummary {
     state_label: &'static str,
     /// The runbooks for the problems in the notes.
     pub(super) runbooks: Vec<&'static str>,
+}
+
+impl StatusSummary {
+    pub(super) fn name_active_replica(&mut self, address: &str) {
+        let parsed = ReplicaAddress::parse(address.as_bytes());
+        let place = match parsed {
+            Some(address) if address.is_loopback() => " on its own host",
+            _ => "",
+        };
+        let note = format!("The active replica answers at {address}{place}.");
+        self.notes.insert(0, note);
+    }
 }
 
 /// The colour of a status label.

@@ -7,6 +7,7 @@ use super::cleanup::{self, CleanupProgress};
 use super::error::RunFailure;
 use super::gaps::resolve::{self, ChangeLogGaps, WalGaps};
 use super::gaps::wal::Gaps;
+use super::pause::follow_log_pause;
 use super::poll::PollRelay;
 use super::skip_records::store_skips_during;
 use super::supervisor::{ProcessMode, RunContext, supervise};
@@ -68,7 +69,11 @@ pub(crate) async fn run_changes(
     let relay = ChangeRelay::new(config.change_source(), context);
     let _resolver = resolve::start(ChangeLogGaps::new(config, relay.ledger()), context.status);
 
-    read_changes(relay, context, process_mode).await
+    tokio::select! {
+        biased;
+        outcome = read_changes(relay, context, process_mode) => outcome,
+        never = Box::pin(follow_log_pause(config, context.status)) => match never {},
+    }
 }
 
 /// Runs the change loop without the automatic audit, which needs a real server.

@@ -42,6 +42,7 @@
 //! - `partition_topics` finds the partitions whose rows cannot be read through their root.
 //! - `coverage` finds the tables whose rows a slot's reader delivers.
 
+mod active_replica;
 mod adopt;
 mod backfill;
 mod cluster;

@@ -33,7 +33,7 @@ use super::table::{StoredRow, Table};
 use super::{DatabaseError, SourceOrigin};
 use crate::model::finding::Finding;
 use crate::model::{
-    CaptureView, ErrorClass, OldestEvent, Problem, RelationId, TableName, Timestamp,
+    CaptureView, ErrorClass, OldestEvent, Problem, RelationId, ReplicaAddress, TableName, Timestamp,
 };
 
 pub(crate) type Result<T> = std::result::Result<T, DatabaseError>;
@@ -335,6 +335,11 @@ pub(crate) trait ChangeSession: Send + Sync {
     /// different things than this instance would. Without this, two connectors with the same name
     /// would look like a healthy pair of replicas (rule R17).
     fn describe_rival(&self) -> Option<String>;
+
+    /// Returns the address that the same reader shows, if any.
+    fn reader_address(&self) -> Option<ReplicaAddress> {
+        None
+    }
 
     /// Fails if the session, and therefore its claim, is lost. The caller repeats this while it waits
     /// for the broker, also after [`stop_reading`](Self::stop_reading).

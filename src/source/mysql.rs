@@ -1,5 +1,6 @@
 //! MySQL's binlog, and polled tables on MySQL and MariaDB.
 
+mod announcement;
 pub(crate) mod binlog;
 pub(crate) mod catalog;
 pub(crate) mod connection;

@@ -25,6 +25,7 @@ mod planned;
 mod polled;
 mod refusals;
 pub mod relay;
+mod replicas;
 pub mod source;
 mod states;
 mod stored_order;
@@ -243,5 +244,16 @@ cells! {
         wal: runs Wal::new(Publication::OfOutboxes),
         binlog: cannot "The position and the gaps have no owner.",
         change_tables: cannot "The position and the gaps have no owner.",
+    }
+
+    replicas::pause_reaches_every_replica {
+        wal: runs Wal::with_role(Publication::OfOutboxes, Role::Owner),
+        binlog: runs Binlog::shared(Table),
+        change_tables: runs ChangeTables::new(Table),
+    }
+    replicas::pause_reaches_every_replica_through_a_topic {
+        wal: runs Wal::with_role(Publication::OfOutboxes, Role::WithTopic),
+        binlog: runs Binlog::shared(Topic),
+        change_tables: runs ChangeTables::new(Topic),
     }
 }

@@ -77,7 +77,7 @@ impl SkipArgs {
         };
         let mut other_replica = None;
         if let Some(id) = &id {
-            let verdict = self.instance.ask(&config, &self.sources);
+            let verdict = self.instance.ask_directly(&config, &self.sources);
             if let Some(exit) = self.skip_in_instance(&config, id, &verdict) {
                 return exit;
             }

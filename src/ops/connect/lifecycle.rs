@@ -20,6 +20,7 @@ use super::{
 use crate::model::TargetState;
 use crate::ops::access::guard_control;
 use crate::ops::http::{AppState, json};
+use crate::ops::pause::PauseFailure;
 use crate::ops::{ConnectorChange, ConnectorStatus};
 
 /// Returns the routes that change state, all protected by the access check.
@@ -74,10 +75,21 @@ async fn skip(
 async fn set_target(state: &AppState, name: &str, target: TargetState) -> ApiResult {
     let unknown = || not_found(format!("Unknown connector {name}"));
     match state.connector(name).filter(|it| !is_registered(it)) {
-        Some(connector) => connector.request_pause(target == TargetState::Paused),
+        Some(connector) => {
+            let request = connector.pause_replicas(target == TargetState::Paused);
+            request.await.map_err(to_api_error)?;
+        }
         None => drop(store(state, name, ConnectorChange::SetTarget(target), unknown).await?),
     }
     Ok(StatusCode::ACCEPTED.into_response())
+}
+
+fn to_api_error(failure: PauseFailure) -> ApiError {
+    let status = match failure {
+        PauseFailure::MissesReplica => StatusCode::CONFLICT,
+        PauseFailure::NotStored(_) | PauseFailure::NotStopped => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    ApiError(status, failure.to_string())
 }
 
 /// Restarts a connector. A registered one restarts in every replica, because another may be the one

@@ -1,7 +1,8 @@
-//! Lets commands read a change log's gaps, and close them.
+//! Lets commands read a change log's gaps and close them, and replicas share a pause.
 
 use super::ChangeConfig;
 use super::planner::ChangePlanner;
+use crate::model::PauseRequest;
 use crate::relay::error::Failure;
 use crate::relay::gaps::changes::{LedgerStore, ListedOutboxes, Loaded};
 use crate::relay::gaps::ledger::{Dismissal, Gap, GapLedger};
@@ -70,5 +71,24 @@ impl<'c> LedgerAccess<'c> {
             .start_write(&mut *self.session, SideRecord::Closures, &closures);
         write.await?.await?;
         Ok(true)
+    }
+
+    pub(in crate::relay) async fn read_pause(&mut self) -> Result<Option<PauseRequest>, Failure> {
+        Ok(self.store.read_closures(&mut *self.session).await?.pause)
+    }
+
+    pub(in crate::relay) async fn store_pause(
+        &mut self,
+        is_paused: bool,
+    ) -> Result<PauseRequest, Failure> {
+        let mut closures = self.store.read_closures(&mut *self.session).await?;
+        let request = PauseRequest::after(closures.pause, is_paused);
+        closures.pause = Some(request);
+
+        let write = self
+            .store
+            .start_write(&mut *self.session, SideRecord::Closures, &closures);
+        write.await?.await?;
+        Ok(request)
     }
 }

@@ -146,6 +146,10 @@ impl<'c> Relay<'c> for ChangeRelay<'c> {
             result = status.alive_during(open) => result?,
             () = stop.requested() => return Ok(()),
         };
+        // The store may have had a pause.
+        if status.desired_state().paused {
+            return Ok(());
+        }
 
         if let Some(row) = self.skip.as_ref().and_then(|skip| skip.row.as_ref()) {
             self.writer

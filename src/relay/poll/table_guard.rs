@@ -6,7 +6,7 @@ use std::fmt::Display;
 use super::table::PolledTable;
 use crate::config::{Instances, PollConfig};
 use crate::model::finding::{Finding, Severity};
-use crate::model::{ConnectorIdentity, RelationId, advice, list_names};
+use crate::model::{ConnectorIdentity, RelationId, ReplicaAddress, advice, list_names};
 use crate::relay::error::{Failure, PreflightError};
 use crate::relay::peers::{Resource, to_wait};
 use crate::source::poll::interface::PollSession;
@@ -34,6 +34,8 @@ pub(crate) struct TableGuard {
     warnings: Vec<Finding>,
     /// The first of those about a peer that would send different things.
     pub(super) conflict: Option<String>,
+    /// The address of a peer that the last search has found to hold rows.
+    pub(super) publisher: Option<ReplicaAddress>,
 }
 
 impl TableGuard {
@@ -45,6 +47,7 @@ impl TableGuard {
             own_tables: HashSet::new(),
             warnings: Vec::new(),
             conflict: None,
+            publisher: None,
         }
     }
 
@@ -126,7 +129,13 @@ impl TableGuard {
             self.conflict = None;
             return Ok(Vec::new());
         }
-        let peers = session.peers(&self.identity, &ids(tables)).await?;
+        let ids = ids(tables);
+        let peers = session.peers(&self.identity, &ids).await?;
+        let has_rows =
+            |peer: &&Peer| peer.has_claim && peer.tables.iter().any(|id| ids.contains(id));
+        let publisher = peers.iter().find(has_rows);
+        self.publisher = publisher.and_then(|peer| peer.address.clone());
+
         let overlaps = peers.into_iter().filter_map(|it| self.overlap(it, tables));
         let (rivals, others): (Vec<_>, Vec<_>) =
             overlaps.partition(|it| it.finding.severity == Severity::Error);

@@ -39,6 +39,7 @@ use crate::model::{ErrorChain, Problem, scale_check_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::PreflightError;
 use crate::relay::gaps::wal::Gaps;
+use crate::relay::pause::PAUSED_INTERVAL;
 use crate::source::postgres::{Server, SlotSession, SourceError};
 
 /// The interval between full checks.
@@ -206,6 +207,7 @@ impl MonitorTask {
         };
         let mut checks = ticker(scale_check_interval(CHECK_INTERVAL));
         let mut standby_polls = ticker(STANDBY_POLL_INTERVAL);
+        let mut checked_at = clock::now();
 
         loop {
             let session = &mut self.session;
@@ -230,8 +232,17 @@ impl MonitorTask {
                     self.check().await;
                     // A slow check would otherwise always be due, and no standby would be polled.
                     checks.reset();
+                    checked_at = clock::now();
                 }
-                _ = standby_polls.tick() => self.poll_standbys().await,
+                _ = standby_polls.tick() => {
+                    self.poll_standbys().await;
+                    // Another replica may have been asked to resume.
+                    let is_paused =
+                        self.status.desired_state().paused && self.status.follows_stored_pause();
+                    if is_paused && clock::elapsed(checked_at) >= PAUSED_INTERVAL {
+                        checks.reset_immediately();
+                    }
+                }
             }
         }
     }

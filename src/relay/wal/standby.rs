@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
+use super::active_replica::report_active_replica;
 use super::monitor::ServerMonitor;
 use crate::config::PostgresSettings;
 use crate::model::{Cause, Problem, SlotName};
@@ -34,6 +35,8 @@ pub(super) async fn stand_by(
 ) -> Result<(), SourceError> {
     let options = &config.source;
     let (slot, pid) = (&options.slot, holder.pid);
+    report_active_replica(database, pid, status).await;
+
     let mut slot_release = pin!(database.wait_for_free_slot(slot));
     if let Ok(outcome) = timeout(SLOT_RELEASE_GRACE, &mut slot_release).await {
         return outcome;
@@ -82,10 +85,11 @@ pub(super) async fn stand_by_during_first_start(
 ) -> Result<(), SourceError> {
     let slot = &config.source.slot;
     sleep(SLOT_RELEASE_GRACE).await;
-    if database.slot_claimant(slot).await?.is_none() {
+    let Some(claimant) = database.slot_claimant(slot).await? else {
         return Ok(());
-    }
+    };
 
+    report_active_replica(database, claimant, status).await;
     let _broker_check = standby_check::start(&config.sink, status);
     status.report_standby(Problem::new(Cause::Standby, reason));
     tracing::info!(cause = %Cause::Standby, "Standing by: {reason}.");

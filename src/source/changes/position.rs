@@ -151,7 +151,7 @@ impl fmt::Debug for SourcePosition {
 pub(crate) enum SideRecord {
     /// The open gaps, and the outboxes that the position covers. The holder of the claim writes it.
     Ledger,
-    /// The gaps that commands have closed. They write it without the claim.
+    /// The gaps that commands have closed, and the last pause or resume. It is written without the claim.
     Closures,
     /// The name of the connector whose work has this digest. It is the only record that is not
     /// found by that name.

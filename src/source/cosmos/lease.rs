@@ -11,7 +11,7 @@ use tokio::task::AbortHandle;
 use super::key::KeyPaths;
 use super::lease_document::LeaseDocument;
 use super::{ClientOptions, Container, CosmosError};
-use crate::model::ConnectorIdentity;
+use crate::model::{ConnectorIdentity, LeaseHolder};
 
 /// An exclusive lease on a container's events, stored as a document.
 ///
@@ -216,14 +216,14 @@ impl AutoRenewedLease {
 
     pub(super) async fn identify(&self, connector: &ConnectorIdentity) {
         let mut lease = self.lease.lock().await;
-        lease.holder = format!("{} {connector}", lease.holder);
+        lease.holder = connector.to_lease_holder(&lease.holder);
     }
 
     /// Returns the other instance that holds the lease. An instance that delivers reads the lease
     /// anyway, so only a command spends a request on this.
     pub(super) async fn other_holder(&self) -> Result<Option<String>, CosmosError> {
         let lease = self.lease.lock().await;
-        if let (_, Some(_)) = ConnectorIdentity::split_off(&lease.holder) {
+        if LeaseHolder::parse(&lease.holder).connector.is_some() {
             return Ok(lease.other_holder.clone());
         }
         match lease.default_holder().await? {

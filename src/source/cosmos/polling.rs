@@ -9,7 +9,7 @@ use async_trait::async_trait;
 
 use super::{CosmosCredentials, CosmosError, CosmosOptions, Database, RowReader};
 use crate::model::finding::Finding;
-use crate::model::{ConnectorIdentity, ErrorClass, RelationId};
+use crate::model::{ConnectorIdentity, ErrorClass, LeaseHolder, RelationId};
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::numbered::NumberedRow;
 use crate::source::poll::{
@@ -221,10 +221,12 @@ impl PollSession for Session {
     }
 
     async fn peers(&self, _: &ConnectorIdentity, tables: &[RelationId]) -> Result<Vec<Peer>> {
-        let holder = self.database.lease().other_holder().await?;
+        let text = self.database.lease().other_holder().await?;
+        let holder = text.as_deref().map(LeaseHolder::parse);
         Ok(Vec::from_iter(holder.map(|holder| Peer {
             location: "the holder of the lease".to_owned(),
-            connector: ConnectorIdentity::split_off(&holder).1,
+            connector: holder.connector,
+            address: holder.address,
             tables: tables.to_vec(),
             has_claim: true,
         })))

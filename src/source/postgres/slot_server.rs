@@ -18,8 +18,8 @@ use super::{
     TableHistories, TimelineSwitch, TupleVersion, VersionVisitor, lock_wait,
 };
 use crate::model::{
-    Column, ConnectorIdentity, Lsn, Relation, RelationId, SlotName, TableFacts, TableName,
-    TypeNames, Xid,
+    Column, ConnectorIdentity, Lsn, Relation, RelationId, ReplicaAddress, SlotName, TableFacts,
+    TableName, TypeNames, Xid,
 };
 use crate::source::table::{CapturedTable, OutboxFacts, RowCondition, Table};
 
@@ -254,6 +254,7 @@ slot_session! {
         fn are_created_since(tables: &[RelationId], first: Xid) -> bool;
         fn are_unused(names: &[TableName]) -> bool;
         fn slot_claimant(slot: &SlotName) -> Option<i32>;
+        fn announced_address(pid: i32) -> Option<ReplicaAddress>;
         fn read_wait_marker(options: &SourceOptions) -> Option<Xid>;
         fn create_wait_marker(options: &SourceOptions, since: Xid) -> ();
         fn drop_wait_marker(options: &SourceOptions) -> ();

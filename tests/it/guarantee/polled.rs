@@ -7,6 +7,7 @@ mod advice;
 pub mod deployment;
 mod migrations;
 mod one_row;
+mod replicas;
 pub mod source;
 
 use deployment::Columns::{Detected, Mapped};
@@ -41,6 +42,12 @@ macro_rules! cells {
 }
 
 cells! {
+    standby_answers_for_the_connector: replicas::standby_answers_for_the_connector {
+        postgres: Detected,
+        mysql: Detected,
+        sqlserver: "Its locks show no address, so only a worker's status topic names the active replica.",
+        cosmos: Detected,
+    }
     rejected_row_is_dead_until_discarded: one_row::rejected_row_is_dead_until_discarded {
         postgres: Mapped,
         mysql: Mapped,

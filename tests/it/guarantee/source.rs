@@ -64,6 +64,10 @@ pub trait Source {
         false
     }
 
+    fn is_mock(&self) -> bool {
+        false
+    }
+
     /// Waits until the server has noticed that the connector has stopped.
     async fn wait_until_released(&self) {}
 

@@ -131,7 +131,7 @@ async fn snapshot_that_waits_for_the_broker_ends_with_its_session() {
     eventually("the snapshot ends", async || {
         let overview = outboxd.overview().await.to_string();
         overview
-            .contains("is creating replication slot")
+            .contains("is preparing replication slot")
             .then_some(())
     })
     .await;

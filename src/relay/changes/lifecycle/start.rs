@@ -209,6 +209,8 @@ impl<'c> ChangeRelay<'c> {
     ) -> Result<Option<SourcePosition>, Failure> {
         let is_in_table = self.writer.positions.is_in_table;
         let mut loaded = self.writer.ledger_store.load(session, is_in_table).await?;
+        let status = self.context.status;
+        status.apply_stored_pause(loaded.closures.pause);
 
         let mut inherited = None;
         if self.progress.is_none() && !(has_position && loaded.has_ledger()) {
@@ -316,6 +318,7 @@ impl<'c> ChangeRelay<'c> {
         let mut try_claim = async || {
             let is_claimed = session.claim().await?;
             status.set_replica_difference(session.describe_rival().filter(|_| !is_claimed));
+            status.set_active_replica(session.reader_address());
             Ok::<_, Failure>(is_claimed)
         };
         if try_claim().await? {

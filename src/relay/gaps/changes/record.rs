@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::clock;
-use crate::model::{RelationId, SnapshotNarrowing, TableName, Timestamp};
+use crate::model::{PauseRequest, RelationId, SnapshotNarrowing, TableName, Timestamp};
 use crate::relay::gaps::ledger::{
     Backfill, DebtState, Dismissal, Gap, GapBoundary, GapKind, GapLedger, KnownTables, MAX_GAPS,
     OwedRows,
@@ -34,6 +34,8 @@ pub(in crate::relay) struct Closures {
     /// The gaps that audits have proven.
     pub(super) proven: Vec<u64>,
     pub(super) dismissed: Vec<Dismissal>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::relay) pause: Option<PauseRequest>,
 }
 
 /// The outboxes with which an instance starts to read.

@@ -29,7 +29,7 @@ use crate::source::changes::{ChangeSession, ChangeSource, SideRecord};
 #[derive(Default)]
 pub(in crate::relay) struct Loaded {
     pub(super) record: Option<LedgerRecord>,
-    pub(super) closures: Closures,
+    pub(in crate::relay) closures: Closures,
     /// Whether this is from a store that the settings no longer select.
     pub(super) is_from_former_store: bool,
 }
@@ -196,6 +196,14 @@ impl<'c> LedgerStore<'c> {
             Some(store) => TableRecord(&*store, record).read().await?,
             None => self.read_topic(self.topic_name(), record).await?,
         })
+    }
+
+    pub(in crate::relay) async fn read_closures(
+        &self,
+        session: &mut dyn ChangeSession,
+    ) -> Result<Closures, Failure> {
+        let text = self.read(session, SideRecord::Closures).await?;
+        Ok(Loaded::parse(None, text.as_deref()).closures)
     }
 
     fn start_topic_load(&self, name: &str) -> TopicRequest<Loaded> {

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::first_start::FirstStartNote;
 use crate::config::PostgresSettings;
-use crate::model::{ConnectorIdentity, Lsn, Operations, SlotName};
+use crate::model::{ConnectorIdentity, Lsn, Operations, PauseRequest, SlotName};
 use crate::relay::delivery::exactly_once::Guarantee;
 use crate::relay::gaps::ledger::{
     DebtState, GapBoundary, GapLedger, KnownTables, address_hash, routing_hash,
@@ -74,6 +74,8 @@ pub(crate) struct CommentGaps {
     /// Kept until the first reader has opened its gap.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) unpublished: Option<UnpublishedNote>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::relay) pause: Option<PauseRequest>,
 }
 
 /// The outboxes that were found unpublished before there was a checkpoint, as with Debezium's slot.
@@ -297,10 +299,11 @@ impl Stored {
         fingerprint.is_some_and(|fingerprint| fingerprint.is_interrupted)
     }
 
-    /// Returns whether this has nothing but the marker, the connector and the note of a refused start.
+    /// Returns whether this has nothing but the marker, the connector, a pause and the note of a refused start.
     pub(in crate::relay) fn is_blank(&self) -> bool {
         let blank = CommentGaps {
             unpublished: self.gaps.unpublished.clone(),
+            pause: self.gaps.pause,
             ..CommentGaps::default()
         };
         self.record.is_none() && self.gaps == blank
@@ -371,6 +374,7 @@ impl Stored {
     pub(in crate::relay) fn inherit(&mut self, former: &Self) {
         self.record.clone_from(&former.record);
         let own = std::mem::replace(&mut self.gaps, former.gaps.clone());
+        self.gaps.pause = self.gaps.pause.max(own.pause);
         for gap in own.all() {
             self.gaps.include(gap);
         }

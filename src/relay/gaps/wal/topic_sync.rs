@@ -75,6 +75,10 @@ impl Gaps {
         if !store.is_topic() {
             return false;
         }
+        if self.0.status.expects_stored_pause() {
+            return true;
+        }
+
         // A standby learns from the topic that a lost slot is being repaired.
         let has_incident = self.has_open() || self.0.status.recovery_slot().is_some();
         let is_busy = store.is_topic_unread() || !store.can_store() || has_incident;
@@ -93,6 +97,21 @@ impl Gaps {
         if self.store().is_topic_unread() {
             return Ok(());
         }
+
+        self.notice_pause(&*database).await?;
         self.store_due(&*database, Occasion::Check).await
+    }
+
+    /// Pauses or resumes the connector if another replica has stored such a request.
+    pub(in crate::relay) async fn notice_pause(
+        &self,
+        database: &dyn SlotSession,
+    ) -> Result<(), SourceError> {
+        let status = &self.0.status;
+        if status.follows_stored_pause() {
+            let state = self.store().read(database).await?;
+            status.notice_stored_pause(state.stored.gaps.pause);
+        }
+        Ok(())
     }
 }

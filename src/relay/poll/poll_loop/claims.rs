@@ -36,6 +36,7 @@ impl PollLoop<'_, '_> {
         let outcome = self.health.watch_stall(timeout, check).await;
         self.status
             .set_replica_difference(self.guard.conflict.clone());
+        self.status.set_active_replica(self.guard.publisher.clone());
         outcome
     }
 

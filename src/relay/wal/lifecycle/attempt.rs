@@ -185,7 +185,7 @@ impl WalRelay<'_> {
     }
 
     /// Runs the preflight, and sends the stored rows that it calls for, until the slot can be streamed. Returns
-    /// `None` if a stop interrupts the preflight.
+    /// `None` if a stop interrupts the preflight, or the store has a pause.
     async fn prepare(&mut self, stop: &Stop) -> Result<Option<PreparedStream>, Failure> {
         let slot_use = if self.has_streamed {
             SlotUse::InThisProcess
@@ -213,6 +213,11 @@ impl WalRelay<'_> {
                 prepared = self.status.alive_during(Box::pin(preflight.run())) => prepared?,
                 () = stop.requested() => return Ok(None),
             };
+
+            self.status.apply_stored_pause(prepared.stored.gaps.pause);
+            if self.status.desired_state().paused {
+                return Ok(None);
+            }
 
             let outcome = match prepared.due_rows.take() {
                 None => return Ok(Some(prepared)),

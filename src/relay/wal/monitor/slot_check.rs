@@ -11,6 +11,7 @@ use crate::model::{Cause, ErrorClass, Problem, advice};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::PreflightError;
 use crate::relay::gaps::wal::{Gaps, Stored};
+use crate::relay::wal::active_replica::report_active_replica;
 use crate::relay::wal::disconnect::StreamObservation;
 use crate::relay::wal::findings::{self, SchemaGuard, SlotUse, WarningLog};
 use crate::relay::wal::former_slots::FormerSlots;
@@ -84,8 +85,18 @@ impl SlotCheck {
         let recovery_slot = recovery_slot.filter(SlotFacts::is_in_this_database);
         self.report_slots(slot.as_ref(), holding_slot.as_ref(), recovery_slot.as_ref());
 
-        // An invalidated slot identifies the database by itself.
-        let is_lost = slot.as_ref().map_or(self.stream > 0, SlotFacts::is_lost);
+        self.gaps.notice_pause(database).await?;
+        let holder = slot.as_ref().and_then(|slot| slot.holder.as_ref());
+        if let Some(holder) = holder
+            && self.status.is_on_standby()
+        {
+            report_active_replica(database, holder.pid, &self.status).await;
+        }
+
+        // An invalidated slot identifies the database by itself. So does the store of a process that was
+        // paused before its first stream.
+        let has_read = self.stream > 0 || self.status.has_stored_pause();
+        let is_lost = slot.as_ref().map_or(has_read, SlotFacts::is_lost);
         let is_held = holding_slot.is_some() || recovery_slot.is_some();
         if is_lost && !is_held && self.status.desired_state().paused {
             Box::pin(hold_while_paused(&self.gaps)).await?;

@@ -13,8 +13,8 @@ use super::reader::{Reader, to_stored};
 use super::state::{SYSTEM_ID, State};
 use super::{Postgres, Result};
 use crate::model::{
-    Column, Lsn, PublicationName, Relation, RelationId, SlotName, TableFacts, TableName, TypeNames,
-    Xid,
+    Column, Lsn, PublicationName, Relation, RelationId, ReplicaAddress, SlotName, TableFacts,
+    TableName, TypeNames, Xid,
 };
 use crate::simulation::link::Link;
 use crate::simulation::milestone::Milestone;
@@ -276,6 +276,10 @@ impl SlotSession for CatalogSession {
 
     async fn slot_claimant(&self, _: &SlotName) -> Result<Option<i32>> {
         self.query(|state| state.claimant()).await
+    }
+
+    async fn announced_address(&self, _: i32) -> Result<Option<ReplicaAddress>> {
+        Ok(None)
     }
 
     async fn read_wait_marker(&self, _: &SourceOptions) -> Result<Option<Xid>> {

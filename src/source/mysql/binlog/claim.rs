@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::source::BinlogSource;
 use crate::model::{ConnectorIdentity, scale_interval};
 use crate::source::advisory::QueryError;
+use crate::source::mysql::announcement;
 use crate::source::mysql::connection::Connection;
 use crate::source::mysql::error::MySqlError;
 
@@ -55,7 +56,8 @@ impl Claim {
         if find_holder(source, connection).await?.is_some() {
             return Ok(None);
         }
-        // The identity is visible before the lock is, and the timeouts apply before it is held.
+        // The address and the identity are visible before the lock is, and the timeouts apply before it is held.
+        announcement::publish_address(connection).await?;
         let (lock, seconds) = (lock_name(source), IDLE_TIMEOUT.as_secs());
         let identity = identity_lock(source, "CONNECTION_ID()");
         let sql = format!(

@@ -25,7 +25,7 @@ use super::source::{BinlogSource, BinlogStart};
 use crate::clock;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{
-    CaptureView, ErrorClass, MatchError, Problem, RelationId, TableName, Timestamp,
+    CaptureView, ErrorClass, MatchError, Problem, RelationId, ReplicaAddress, TableName, Timestamp,
 };
 use crate::source::DatabaseError;
 use crate::source::advisory::advise;
@@ -33,6 +33,7 @@ use crate::source::changes::{
     ChangeBatch, ChangeContext, ChangeSession, ConnectorRows, Continuity, LogInspection,
     PendingCount, PositionStore, Result, SideRecord, SourcePosition,
 };
+use crate::source::mysql::announcement;
 use crate::source::mysql::catalog;
 use crate::source::mysql::connection::Connection;
 use crate::source::mysql::error::MySqlError;
@@ -60,6 +61,7 @@ pub(super) struct BinlogSession {
     holder: Option<Holder>,
     /// How that holder differs, if it does.
     rival: Option<String>,
+    holder_address: Option<ReplicaAddress>,
     standstill: Mutex<Option<Problem>>,
     /// The time after which the server drops a stream that is not read.
     write_timeout: Duration,
@@ -83,6 +85,7 @@ impl BinlogSession {
             claim: None,
             holder: None,
             rival: None,
+            holder_address: None,
             standstill: Mutex::default(),
             write_timeout: super::stream::WRITE_TIMEOUT,
             reading: Mutex::default(),
@@ -105,6 +108,11 @@ impl BinlogSession {
         if holder == self.holder {
             return Ok(());
         }
+
+        self.holder_address = match holder {
+            Some(holder) => announcement::read_address(connection, holder.0).await?,
+            None => None,
+        };
 
         self.rival = None;
         if let Some(holder) = holder
@@ -324,6 +332,10 @@ impl ChangeSession for BinlogSession {
 
     fn describe_rival(&self) -> Option<String> {
         self.rival.clone()
+    }
+
+    fn reader_address(&self) -> Option<ReplicaAddress> {
+        self.holder_address.clone()
     }
 
     async fn ping(&self) -> Result<()> {

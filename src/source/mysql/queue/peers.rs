@@ -1,46 +1,18 @@
 //! Shows the instances that poll a table, and their connectors (rule R17).
-//!
-//! An ordinary account can test a lock, but cannot list them. A session therefore holds one lock for
-//! each bit that is set in its connector's digests.
 
 use std::collections::BTreeMap;
 
 use super::locks::Lock;
 use super::{Database, Result};
 use crate::model::{ConnectorIdentity, RelationId};
+use crate::source::mysql::announcement;
 use crate::source::poll::{Instance, Peer};
-
-const BITS: usize = 8 * ConnectorIdentity::DIGEST_BYTES;
-
-/// Returns the name of the lock for each bit, and of a last one that is always held. That one shows
-/// that the session has not ended while the others were tested.
-fn identity_locks(session: u64) -> impl Iterator<Item = String> {
-    (0..=BITS).map(move |bit| format!("outboxd:poll:connector:{session}:{bit}"))
-}
 
 impl Database {
     /// See [`PollSession::identify`](crate::source::poll::interface::PollSession::identify).
     pub(in crate::source::mysql) async fn identify(&self, own: &ConnectorIdentity) -> Result<()> {
-        let bytes = own.to_bytes();
-        let bits = bytes
-            .iter()
-            .flat_map(|it| (0..8).rev().map(move |bit| it >> bit & 1 == 1));
-        let locks = identity_locks(self.session_id).zip(bits.take(BITS).chain([true]));
-        let names = Vec::from_iter(locks.filter_map(|(name, is_set)| is_set.then_some(name)));
-        self.try_locks(&names).await.map(drop)
-    }
-
-    async fn connector_of(&self, session: u64) -> Result<Option<ConnectorIdentity>> {
-        let names = Vec::from_iter(identity_locks(session));
-        let holders = self.find_holders(&names).await?;
-        let (bytes, [Some(_)]) = holders.as_chunks::<8>() else {
-            return Ok(None);
-        };
-        let bytes = bytes.iter().map(|bits| {
-            let bits = bits.iter().map(|holder| u8::from(holder.is_some()));
-            bits.fold(0, |byte, bit| byte << 1 | bit)
-        });
-        Ok(ConnectorIdentity::from_bytes(&Vec::from_iter(bytes)))
+        announcement::publish_connector(&self.connection, own).await?;
+        announcement::publish_address(&self.connection).await
     }
 
     /// Returns the sessions that poll a table, each with the number of its parts.
@@ -68,13 +40,23 @@ impl Database {
         sessions.remove(&self.session_id);
         let mut peers = Vec::new();
         for (session, (tables, has_claim)) in sessions {
+            let connector = announcement::read_connector(&self.connection, session).await?;
             // A session identifies itself before it becomes a member, so it must have ended.
-            peers.extend(self.connector_of(session).await?.map(|connector| Peer {
+            if connector.is_none() {
+                continue;
+            }
+
+            let mut address = None;
+            if has_claim {
+                address = announcement::read_address(&self.connection, session).await?;
+            }
+            peers.push(Peer {
                 location: format!("connection {session}"),
-                connector: Some(connector),
+                connector,
+                address,
                 tables,
                 has_claim,
-            }));
+            });
         }
         Ok(peers)
     }

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::assignment::{AdvisoryLocks, OPERATION};
 use super::dialect::array_literal;
-use crate::model::{ConnectorIdentity, RelationId, TableName};
+use crate::model::{ConnectorIdentity, RelationId, TableName, host_name};
 use crate::source::poll::{Adjustment, OtherClaims, Share};
 use crate::source::postgres::error::LEASE_LOST;
 use crate::source::postgres::{Database, SourceError, quoted};
@@ -58,7 +58,7 @@ impl Lease {
     }
 
     pub(in crate::source::postgres) fn identify(&mut self, connector: &ConnectorIdentity) {
-        self.host = format!("{} {connector}", self.host);
+        self.host = connector.to_lease_holder(&self.host);
     }
 
     /// Records a share that is new or has shrunk. The next [claim](Self::claim) stores it.
@@ -223,11 +223,6 @@ impl Lease {
 /// Returns the random half of an instance's ID.
 const fn numeric_id(instance: Uuid) -> u64 {
     instance.as_u64_pair().1
-}
-
-fn host_name() -> String {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname");
-    name.map_or("unknown".to_owned(), |name| name.trim().to_owned())
 }
 
 #[cfg(test)]

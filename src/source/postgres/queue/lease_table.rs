@@ -2,7 +2,7 @@
 
 use postgres_protocol::escape::escape_identifier;
 
-use crate::model::{ConnectorIdentity, RelationId, TableName};
+use crate::model::{LeaseHolder, RelationId, TableName};
 use crate::source::poll::Instance;
 use crate::source::postgres::{Database, SourceError, quoted};
 
@@ -116,7 +116,7 @@ impl LeaseTable {
             pid: 0,
             application: Some("outboxd".to_owned()),
             role: row.get(0),
-            client: Some(ConnectorIdentity::split_off(row.get(1)).0.to_owned()),
+            client: Some(LeaseHolder::parse(row.get(1)).instance.to_owned()),
             since: row.get(2),
             parts: row.get::<_, i64>(3).count_ones(),
         };

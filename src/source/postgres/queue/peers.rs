@@ -3,7 +3,7 @@
 use tokio_postgres::Row;
 
 use super::assignment::{FIRST_LOCK, OPERATION, PRESENCE_LOCK};
-use crate::model::{ConnectorIdentity, RelationId, TableName};
+use crate::model::{ConnectorIdentity, LeaseHolder, RelationId, ReplicaAddress, TableName};
 use crate::source::poll::Peer;
 use crate::source::postgres::session::identity;
 use crate::source::postgres::{Database, SourceError, quoted};
@@ -15,17 +15,20 @@ pub(crate) async fn polling_peers(
 ) -> Result<Vec<Peer>, SourceError> {
     let sql = format!(
         "SELECT array_agg(classid) FILTER (WHERE key = {PRESENCE_LOCK}),
-                    bool_or(key >= {FIRST_LOCK} AND key < {PRESENCE_LOCK}), pid, {}
+                    bool_or(key >= {FIRST_LOCK} AND key < {PRESENCE_LOCK}), pid, {}, {}
              FROM pg_catalog.pg_locks l, LATERAL (SELECT CASE l.objsubid WHEN 2 THEN l.objid::bigint END) AS second (key)
              WHERE locktype = 'advisory' AND granted AND pid <> pg_catalog.pg_backend_pid()
                AND database = (SELECT oid FROM pg_catalog.pg_database WHERE datname = current_database())
              GROUP BY pid HAVING bool_or(key = {PRESENCE_LOCK}) ORDER BY pid",
-        identity::keys_sql()
+        identity::keys_sql(identity::IDENTITY),
+        identity::keys_sql(identity::ADDRESS)
     );
     let mut peers = Vec::new();
     for row in database.query(OPERATION, &sql, &[]).await? {
         let location = format!("server process {}", row.get::<_, i32>(2));
-        peers.push(to_peer(&row, location, identity::decode(row.get(3))));
+        let connector = identity::decode(row.get(3));
+        let address = identity::decode_address(row.get(4));
+        peers.push(to_peer(&row, location, connector, address));
     }
     let Some(lease_table) = lease_table else {
         return Ok(peers);
@@ -36,17 +39,24 @@ pub(crate) async fn polling_peers(
         quoted(lease_table)
     );
     for row in database.query(OPERATION, &sql, &[]).await? {
-        let (host, connector) = ConnectorIdentity::split_off(row.get(2));
-        peers.push(to_peer(&row, format!("host {host}"), connector));
+        let holder = LeaseHolder::parse(row.get(2));
+        let location = format!("host {}", holder.instance);
+        peers.push(to_peer(&row, location, holder.connector, holder.address));
     }
     Ok(peers)
 }
 
-fn to_peer(row: &Row, location: String, connector: Option<ConnectorIdentity>) -> Peer {
+fn to_peer(
+    row: &Row,
+    location: String,
+    connector: Option<ConnectorIdentity>,
+    address: Option<ReplicaAddress>,
+) -> Peer {
     let tables: Vec<u32> = row.get(0);
     Peer {
         location,
         connector,
+        address,
         tables: tables.into_iter().map(RelationId).collect(),
         has_claim: row.get(1),
     }

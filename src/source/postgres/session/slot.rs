@@ -49,9 +49,11 @@ impl Database {
     /// # Errors
     /// Returns a retryable error if another instance holds the lock.
     pub async fn claim_slot(&self, slot: &SlotName) -> Result<(), SourceError> {
-        let activity =
-            format!("is creating replication slot {slot} and sending the initial snapshot");
-        self.acquire_session_lock(&slot_mark(slot), &activity).await
+        let activity = format!("is preparing replication slot {slot}");
+        self.acquire_session_lock(&slot_mark(slot), &activity)
+            .await?;
+        self.announce_address().await;
+        Ok(())
     }
 
     /// Returns the server process that has the [claim](Self::claim_slot).

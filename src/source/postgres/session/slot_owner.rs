@@ -88,7 +88,7 @@ impl Database {
                         FROM pg_catalog.pg_publication) p ON p.owner IS NOT NULL
              WHERE s.slot_name = $1 AND s.database = pg_catalog.current_database()
              ORDER BY p.pubname <> $3, p.pubname LIMIT 1",
-            identity::keys_sql()
+            identity::keys_sql(identity::IDENTITY)
         );
         let pattern = format!("{}([^;[:space:]]*)", owner_record_prefix(&options.slot));
         let (slot, publication) = (options.slot.as_str(), options.publication.as_str());

@@ -53,6 +53,7 @@ impl Database {
             let mut peer = Peer {
                 location: format!("SQL Server session {session}"),
                 connector,
+                address: None,
                 tables: Vec::new(),
                 has_claim: false,
             };

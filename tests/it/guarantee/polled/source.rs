@@ -50,6 +50,11 @@ pub trait Source {
     /// Returns a connector that polls the tables, and detects all that it can.
     fn connector(&self) -> Setup;
 
+    /// Returns whether the active instance can see those that stand by.
+    fn shows_standbys(&self) -> bool {
+        true
+    }
+
     /// Passes the connector's statements through a filter, for as long as the result is kept.
     async fn filter_statements(&self, setup: &mut Setup, filter: StatementFilter) -> Box<dyn Any>;
 

@@ -50,6 +50,10 @@ impl ChangeTables {
 
 #[async_trait(?Send)]
 impl Source for ChangeTables {
+    fn is_mock(&self) -> bool {
+        true
+    }
+
     fn name(&self) -> &str {
         &self.name
     }

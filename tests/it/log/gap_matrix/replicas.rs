@@ -45,35 +45,47 @@ impl Replicas {
         replicas
     }
 
-    /// Brings the active process into the state for the incident. A standby is paused first, so that
-    /// it does not take the slot.
+    /// Brings the active process into the state for the incident. Unless a pause reaches it, a standby is
+    /// frozen first, so that it does not take the slot.
     pub(super) async fn interrupt(&mut self, database: &TestDatabase, moment: Moment) {
-        if let Some(standby) = self.standby.as_mut().filter(|_| moment != Moment::Running) {
-            pause(standby).await;
+        match (moment, &self.standby) {
+            (Moment::Running, _) => return,
+            (Moment::Stopped | Moment::Killed, Some(standby)) => standby.freeze().await,
+            _ => {}
         }
         match moment {
-            Moment::Running => return,
-            Moment::Paused => pause(&mut self.active).await,
             Moment::Stopped => assert_eq!(self.active.stop().await, 0),
             Moment::Killed => self.active.kill(),
+            _ => self.pause().await,
         }
         wait_for_slot(database, false).await;
     }
 
+    async fn pause(&self) {
+        self.active.send_control("pause").await;
+        for outboxd in std::iter::once(&self.active).chain(&self.standby) {
+            outboxd.wait_for_state(State::Paused).await;
+        }
+    }
+
     /// Reverses [`Self::interrupt`]. If there is a standby, it becomes the active process.
     pub(super) async fn recover(&mut self, database: &TestDatabase, case: Case) {
-        if case.moment == Moment::Running {
-            return;
-        }
-        if let Some(standby) = &mut self.standby {
-            standby.send_control("resume").await;
-            wait_for_slot(database, true).await;
-            std::mem::swap(standby, &mut self.active);
-        }
-        let interrupted = self.standby.as_mut().unwrap_or(&mut self.active);
-        match case.moment {
-            Moment::Paused => interrupted.send_control("resume").await,
-            _ => *interrupted = configure(database, case).spawn(),
+        match (case.moment, &mut self.standby) {
+            (Moment::Running, _) => return,
+            (Moment::Paused, None) => self.active.send_control("resume").await,
+            (_, None) => self.active = configure(database, case).spawn(),
+            (Moment::Paused, Some(standby)) => {
+                self.active.freeze().await;
+                standby.send_control("resume").await;
+                wait_for_slot(database, true).await;
+                self.active.signal("CONT");
+                std::mem::swap(standby, &mut self.active);
+            }
+            (_, Some(standby)) => {
+                standby.signal("CONT");
+                wait_for_slot(database, true).await;
+                self.active = std::mem::replace(standby, configure(database, case).spawn());
+            }
         }
         wait_for_slot(database, true).await;
         self.wait_for_standby().await;
@@ -113,11 +125,6 @@ impl Replicas {
             .await;
         }
     }
-}
-
-async fn pause(outboxd: &mut Outboxd) {
-    outboxd.send_control("pause").await;
-    outboxd.wait_for_state(State::Paused).await;
 }
 
 async fn wait_for_slot(database: &TestDatabase, is_active: bool) {

@@ -2,7 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::relay::gaps::ledger::{Dismissal, Gap, GapLedger, Skipped};
+use crate::model::PauseRequest;
+use crate::relay::gaps::ledger::{Dismissal, Gap, Skipped};
+use crate::relay::gaps::wal::stored::CommentGaps;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -10,10 +12,12 @@ pub(super) struct Decisions {
     /// The id and the end of each closed gap, and the reason if it was closed without proof.
     closed: Vec<(u64, u32, Option<Dismissal>)>,
     skipped: Vec<Skipped>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pause: Option<PauseRequest>,
 }
 
 impl Decisions {
-    pub(super) fn between(before: &GapLedger, after: &GapLedger) -> Self {
+    pub(super) fn between(before: &CommentGaps, after: &CommentGaps) -> Self {
         let is_closed = |gap: &&Gap| after.all().all(|open| open.id != gap.id);
         let closed = before.all().filter(is_closed).map(|gap| {
             let dismissal = after
@@ -28,11 +32,14 @@ impl Decisions {
         Self {
             closed: closed.collect(),
             skipped,
+            pause: after.pause,
         }
     }
 
     /// A gap that has been extended since, or is still growing, stays open.
-    pub(super) fn apply(self, ledger: &mut GapLedger) {
+    pub(super) fn apply(self, ledger: &mut CommentGaps) {
+        ledger.pause = ledger.pause.max(self.pause);
+
         for (id, until_xid, dismissal) in self.closed {
             let is_unchanged =
                 |gap: &Gap| gap.id == id && gap.until_xid == until_xid && gap.ongoing.is_none();
@@ -60,8 +67,8 @@ impl Decisions {
 mod tests {
     use super::*;
 
-    fn ledger(gaps: &[(u64, u32)]) -> GapLedger {
-        let mut ledger = GapLedger::default();
+    fn ledger(gaps: &[(u64, u32)]) -> CommentGaps {
+        let mut ledger = CommentGaps::default();
         for &(id, until_xid) in gaps {
             ledger.put(&Gap {
                 id,
@@ -73,14 +80,16 @@ mod tests {
     }
 
     #[test]
-    fn later_state_gets_the_skips_and_keeps_new_and_extended_gaps() {
+    fn later_state_gets_the_skips_and_the_pause_and_keeps_new_and_extended_gaps() {
         let mut amended = ledger(&[]);
         amended.add_skip(&Skipped::default());
+        amended.pause = Some(PauseRequest::after(None, true));
         let mut later = ledger(&[(1, 10), (2, 21), (3, 30)]);
 
         Decisions::between(&ledger(&[(1, 10), (2, 20)]), &amended).apply(&mut later);
 
         assert_eq!(Vec::from_iter(later.all().map(|gap| gap.id)), [2, 3]);
         assert_eq!(later.skipped, amended.skipped);
+        assert_eq!(later.pause, amended.pause);
     }
 }

@@ -14,10 +14,11 @@ pub(super) fn latest(selected: &Stored, others: &[Stored]) -> Stored {
         }
     }
 
-    // `setup` and a refused start write these before any reader has stored a state.
+    // `setup`, a pause and a refused start write these before any reader has stored a state.
     let mut stored = latest.clone();
     for other in std::iter::once(selected).chain(others) {
         stored.is_marked |= other.is_marked;
+        stored.gaps.pause = stored.gaps.pause.max(other.gaps.pause);
         stored.owner = stored.owner.or_else(|| other.owner.clone());
         if !latest.has_checkpoint() && stored.gaps.unpublished.is_none() {
             stored.gaps.unpublished = other.gaps.unpublished.clone();

@@ -77,7 +77,7 @@ impl Entry {
             return self.state.clone();
         };
         let mut stored = Stored::parse(Some(&self.state), slot);
-        decisions.apply(&mut stored.gaps.ledger);
+        decisions.apply(&mut stored.gaps);
         stored.write_into(&self.state, slot)
     }
 
@@ -85,7 +85,7 @@ impl Entry {
     fn decisions_in(&self, text: &str, slot: &SlotName) -> String {
         let before = Stored::parse(Some(&self.state), slot);
         let after = Stored::parse(Some(text), slot);
-        json!(Decisions::between(&before.gaps.ledger, &after.gaps.ledger)).to_string()
+        json!(Decisions::between(&before.gaps, &after.gaps)).to_string()
     }
 
     /// Returns the text to write again if `found` has replaced this entry without having seen it.

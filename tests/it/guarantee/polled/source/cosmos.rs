@@ -28,6 +28,10 @@ impl Cosmos {
 
 #[async_trait(?Send)]
 impl Source for Cosmos {
+    fn shows_standbys(&self) -> bool {
+        false
+    }
+
     fn name(&self) -> &str {
         &self.name
     }
