@@ -1,6 +1,6 @@
 //! Stores a pause for all replicas of a connector, or finds out whether it has others.
 
-use crate::config::{Connector, PollConfig};
+use crate::config::{Connector, PollConfig, SourceSettings as _};
 use crate::model::{ConnectorIdentity, PauseReach};
 use crate::relay::{Failure, PolledOutboxes, store_log_pause, store_wal_pause};
 
