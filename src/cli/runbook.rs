@@ -18,7 +18,7 @@ const ALERT_RULES: &str = include_str!("monitoring/alerts.yml");
 #[derive(Debug, Args)]
 pub(super) struct RunbookArgs {
     /// A runbook's name, a cause such as event_rejected, an alert such as OutboxdSlotLost, or a link
-    /// such as gap.md#republish-events. If omitted, the index is printed.
+    /// such as gap.md#republish-events or an alert's runbook_url. If omitted, the index is printed.
     #[arg(value_name = "NAME")]
     name: Option<String>,
     /// Connector configuration used to fill in the commands. Defaults to the same locations as
@@ -66,10 +66,19 @@ impl RunbookArgs {
 
 /// Looks up a runbook, or that of a cause or an alert. The index stands in if that has none.
 fn find_page(name: Option<&str>) -> Option<Page> {
-    Page::find(name).or_else(|| match Cause::find(name?) {
-        Some(cause) => Page::find(cause.runbook()),
-        None => find_page_of_alert(name?),
-    })
+    if let Some(page) = Page::find(name) {
+        return Some(page);
+    }
+
+    let name = name?;
+    if let Some(cause) = Cause::find(name) {
+        return Page::find(cause.runbook());
+    }
+    // An alert's link begins with any directory or URL that `outboxd alerts` was given.
+    if let Some((_, file)) = name.rsplit_once('/') {
+        return Page::find(Some(file));
+    }
+    find_page_of_alert(name)
 }
 
 fn find_page_of_alert(name: &str) -> Option<Page> {
@@ -124,6 +133,12 @@ mod tests {
             ("OutboxdDeadRows", Some("poison-event.md#dead-rows")),
             ("OutboxdNotReady", Some("README.md")),
             ("Outboxd", None),
+            ("docs/runbooks/README.md", Some("README.md")),
+            (
+                "https://wiki.example/ops/poison-event.md#dead-rows",
+                Some("poison-event.md#dead-rows"),
+            ),
+            ("docs/runbooks/none.md", None),
         ] {
             assert_eq!(link(name).as_deref(), expected, "{name}");
         }
