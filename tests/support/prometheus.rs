@@ -123,3 +123,28 @@ impl Drop for Prometheus {
         let _ = self.child.wait();
     }
 }
+
+/// Returns the queries of a dashboard's panels whose title starts with `title`, also in collapsed
+/// rows, with "All" for each variable.
+pub fn dashboard_queries(dashboard: &Value, title: &str) -> Vec<String> {
+    let mut queries = Vec::new();
+    for panel in dashboard["panels"].as_array().expect("panels") {
+        if panel["type"] == "row" {
+            queries.extend(dashboard_queries(panel, title));
+            continue;
+        }
+        if !panel["title"].as_str().expect("a title").starts_with(title) {
+            continue;
+        }
+
+        for target in panel["targets"].as_array().expect("targets") {
+            let query = target["expr"].as_str().expect("a query");
+            let mut query = query.replace("$__rate_interval", "30s");
+            for variable in ["$cluster", "$namespace", "$job", "$connector"] {
+                query = query.replace(variable, ".*");
+            }
+            queries.push(query);
+        }
+    }
+    queries
+}

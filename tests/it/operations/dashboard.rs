@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
-use crate::support::outboxd::Setup;
-use crate::support::prometheus::Prometheus;
-use crate::support::services::{Services, scratch_dir};
+use crate::support::outboxd::{CommandOutput, Setup};
+use crate::support::prometheus::{Prometheus, dashboard_queries};
+use crate::support::services::{Services, scratch_dir, tool_path};
 
 fn project_path(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(file)
@@ -47,16 +47,8 @@ async fn dashboard_queries_return_data_and_alert_rules_evaluate() {
     let prometheus = Prometheus::start_for(&[&active_address, &standby_address], &rules).await;
 
     let dashboard: Value = serde_json::from_str(&command_output("dashboard")).expect("JSON");
-    let panels = dashboard["panels"].as_array().expect("panels").clone();
-    let queries = panels
-        .iter()
-        .flat_map(|panel| panel["targets"].as_array().expect("targets").clone());
-    let mut missing: Vec<String> = queries
-        .map(|target| {
-            let query = target["expr"].as_str().expect("a query");
-            let filled = query.replace("$__rate_interval", "30s");
-            filled.replace("$connector", ".*")
-        })
+    let mut missing: Vec<String> = dashboard_queries(&dashboard, "")
+        .into_iter()
         // `guarantee::states` runs those of the other sources.
         .filter(|query| {
             !["_binlog_", "_changes_", "_capture_", "_rows{"]
@@ -81,10 +73,7 @@ async fn dashboard_queries_return_data_and_alert_rules_evaluate() {
         missing.is_empty().then_some(())
     })
     .await;
-    println!(
-        "{query_count} queries of {} panels return data",
-        panels.len()
-    );
+    println!("{query_count} queries return data");
 
     for (title, value) in [
         ("Standbys", 1),
@@ -92,9 +81,7 @@ async fn dashboard_queries_return_data_and_alert_rules_evaluate() {
         ("Problems", 0),
         ("Delivering", 1),
     ] {
-        let panel = panels.iter().find(|panel| panel["title"] == title);
-        let query = panel.expect(title)["targets"][0]["expr"].as_str().unwrap();
-        let query = query.replace("$connector", ".*");
+        let query = dashboard_queries(&dashboard, title).remove(0);
         prometheus
             .wait_for_series(&format!("({query}) == {value}"))
             .await;
@@ -113,4 +100,33 @@ async fn dashboard_queries_return_data_and_alert_rules_evaluate() {
         is_quiet.then_some(())
     })
     .await;
+}
+
+#[test]
+fn staging_does_not_hide_production_on_the_dashboard() {
+    let dashboard: Value = serde_json::from_str(&command_output("dashboard")).expect("JSON");
+    let ready = |namespace: &str, values: &str| {
+        let series = format!(r#"outboxd_ready{{connector="claims",namespace="{namespace}"}}"#);
+        json!({"series": series, "values": values})
+    };
+    let check = |title: &str, production: u8, staging: u8| {
+        let query = dashboard_queries(&dashboard, title).remove(0);
+        json!({"expr": query, "eval_time": "25m", "exp_samples": [
+            {"labels": r#"{connector="claims",namespace="production"}"#, "value": production},
+            {"labels": r#"{connector="claims",namespace="staging"}"#, "value": staging},
+        ]})
+    };
+
+    // Production is "unknown" in both panels.
+    let tests = json!({"tests": [{
+        "interval": "1m",
+        "input_series": [ready("production", "1x5 stale"), ready("staging", "1x25")],
+        "promql_expr_test": [check("Verdict", 2, 0), check("Delivering", 3, 1)],
+    }]});
+    let file = scratch_dir("dashboard").join("tests.json");
+    std::fs::write(&file, tests.to_string()).expect("write the tests");
+
+    let mut promtool = Command::new(tool_path("promtool"));
+    promtool.args(["test", "rules"]).arg(file);
+    CommandOutput::from_output(promtool.output().expect("run promtool")).assert_exit(0, &[]);
 }

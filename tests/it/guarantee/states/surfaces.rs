@@ -8,6 +8,7 @@ use super::LATE_AFTER;
 use crate::guarantee::relay::Relay;
 use crate::support::eventually;
 use crate::support::outboxd::CommandOutput;
+use crate::support::prometheus::dashboard_queries;
 use crate::support::services::{scratch_dir, tool_path};
 
 /// What the surfaces must show for a connector that is delivering.
@@ -104,13 +105,7 @@ fn does_prometheus_agree(metrics: &str, expected: &Expected) -> bool {
     let to_series = |(series, value): (&str, &str)| json!({"series": series, "values": format!("{value} ").repeat(6).trim_end()});
 
     let dashboard: Value = serde_json::from_str(&generate(&["dashboard"])).expect("JSON");
-    let query_of = |title: &str| {
-        let panels = dashboard["panels"].as_array().expect("panels").iter();
-        let panels = panels.filter(|panel| panel["title"].as_str().unwrap().starts_with(title));
-        let targets = panels.flat_map(|panel| panel["targets"].as_array().expect("targets"));
-        let queries = Vec::from_iter(targets.map(|target| target["expr"].as_str().unwrap()));
-        queries.join(" or ").replace("$connector", ".*")
-    };
+    let query_of = |title: &str| dashboard_queries(&dashboard, title).join(" or ");
 
     let check = |query: String, samples: Value| json!({"expr": query, "eval_time": "20m", "exp_samples": samples});
     let alert = expected
