@@ -7,19 +7,79 @@ groups:
   - name: outboxd
     rules:
       - alert: OutboxdDown
-        expr: up{job="outboxd"} == 0 or absent(up{job="outboxd"})
+        # The parts, in order:
+        # 1. The connectors of a target that is down, except those that it had dropped before.
+        # 2. Those whose active replica has left service discovery, and that have only standbys.
+        # 3. Neither counts while a replica is delivering.
+        # 4. A deployment without a target that is up, whether or not its connectors are known.
+        # 5. A job without targets.
+        expr: >-
+          group by (cluster, env, environment, job, namespace, connector) (
+          last_over_time(outboxd_ready[1d]) and on (cluster, env, environment, job, namespace, instance) up{job="outboxd"} == 0
+          unless on (cluster, env, environment, job, namespace, instance, connector)
+          max by (cluster, env, environment, job, namespace, instance, connector) (max_over_time(timestamp(outboxd_ready)[1d:1m])) + 90
+          < on (cluster, env, environment, job, namespace, instance) group_left ()
+          max by (cluster, env, environment, job, namespace, instance) (max_over_time((timestamp(up{job="outboxd"}) and up{job="outboxd"} == 1)[1d:1m]))
+          or (last_over_time(outboxd_standby[1h]) == 0 unless on (cluster, env, environment, job, namespace, instance) up{job="outboxd"})
+          and on (cluster, env, environment, job, namespace, connector) min by (cluster, env, environment, job, namespace, connector)
+          (outboxd_standby and on (cluster, env, environment, job, namespace, instance) up{job="outboxd"} == 1) == 1
+          )
+          unless on (cluster, env, environment, job, namespace, connector) (
+          (outboxd_snapshot_running == 1
+          or outboxd_ready == 1 unless ignoring (cause, severity, runbook) outboxd_problem{cause="standby"} > 0)
+          and on (cluster, env, environment, job, namespace, instance) up{job="outboxd"} == 1
+          )
+          or on (cluster, env, environment, job, namespace) (
+          group by (cluster, env, environment, job, namespace) (last_over_time(up{job="outboxd"}[1d]))
+          unless on (cluster, env, environment, job, namespace) up{job="outboxd"} == 1
+          )
+          or absent_over_time(up{job="outboxd"}[1d])
         for: 2m
         labels: {severity: page}
         annotations:
           runbook_url: docs/runbooks/restart.md
-          summary: outboxd is not responding.
+          summary: outboxd is not responding, and no replica has taken over.
           meaning: >-
-            An instance is down, which may be only a standby. Unless another one is active, no events
-            are being delivered. With a replication slot, the server then retains all WAL from the
-            slot's position, which can fill its disk within hours.
+            No events are being delivered for the connector in the labels, or else for any of the
+            job's. With a replication slot, the server retains all WAL from the slot's position,
+            which can fill its disk within hours.
           action: >-
             Check the container's last log lines, then restart it. Exit code 2 indicates a
             configuration error and code 3 a database problem; run "outboxd check FILE".
+
+      - alert: OutboxdReplicaDown
+        # A deleted pod leaves fewer targets. The extra pod of a rollout lasts less than five minutes.
+        expr: >-
+          (up{job="outboxd"} == 0
+          or count by (cluster, env, environment, job, namespace) (up{job="outboxd"})
+          < max_over_time(min_over_time(count by (cluster, env, environment, job, namespace) (up{job="outboxd"} == 1)[5m:15s])[1h:15s]))
+          and on (cluster, env, environment, job, namespace) up{job="outboxd"} == 1
+        for: 2m
+        labels: {severity: warn}
+        annotations:
+          runbook_url: docs/runbooks/restart.md
+          summary: A replica of outboxd is not responding, or has disappeared.
+          meaning: >-
+            Another process is running, but there may be no standby for it. If a connector is not
+            being delivered, OutboxdDown fires too. After a scale-down, this warning ends within an hour.
+          action: Check the replica's last log lines, or why its pod was not replaced, then restart it.
+
+      - alert: OutboxdSlotUnread
+        # These metrics are postgres_exporter's, so they outlast outboxd. Only logical slots have a database.
+        expr: >-
+          pg_replication_slots_pg_wal_lsn_diff{database!="",slot_name=~".+"} > 5368709120
+          unless pg_replication_slots_active == 1
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          runbook_url: docs/runbooks/disk-filling.md
+          summary: postgres_exporter reports that an inactive slot retains {{ $value | humanize1024 }}B of WAL.
+          meaning: >-
+            Nothing is reading slot {{ $labels.slot_name }} of database {{ $labels.database }}. The
+            server retains all WAL from its position until the disk is full, or until
+            max_slot_wal_keep_size is reached and the slot is invalidated.
+          action: >-
+            Start the slot's connector. If it is retired, follow outboxd runbook decommission.
 
       - alert: OutboxdSlotAbandoned
         expr: outboxd_abandoned_slot_retained_wal_bytes
@@ -216,7 +276,7 @@ groups:
           outboxd_problem{cause=~"event_rejected|schema_rejected"} > 0
         labels: {severity: page}
         annotations:
-          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}poison-event.md{{ end }}
+          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{cluster=%q,job=%q,namespace=%q,instance=%q,connector=%q,severity=\"page\"} == 1" $labels.cluster $labels.job $labels.namespace $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}poison-event.md{{ end }}
           summary: Connector {{ $labels.connector }} encountered an event that cannot be sent.
           meaning: >-
             Delivery stopped at the event to preserve ordering; all later events are blocked.
@@ -274,7 +334,7 @@ groups:
       - alert: OutboxdLatencyHigh
         # The range is shorter than the wait, so that one pause raises no alert.
         expr: >-
-          histogram_quantile(0.99, sum by (connector, le)
+          histogram_quantile(0.99, sum by (cluster, job, namespace, connector, le)
           (rate(outboxd_commit_to_acknowledged_seconds_bucket[2m]))) > 2
         for: 5m
         labels: {severity: warn}
@@ -516,9 +576,9 @@ groups:
           timestamp(ALERTS{alertstate="firing", alertname=~"OutboxdPoisonEvent|OutboxdSlotLost"}) > time() - 60
         labels: {severity: page}
         annotations:
-          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}behind.md{{ end }}
+          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{cluster=%q,job=%q,namespace=%q,instance=%q,connector=%q,severity=\"page\"} == 1" $labels.cluster $labels.job $labels.namespace $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}behind.md{{ end }}
           summary: >-
-            Events from connector {{ $labels.connector }} are {{ $value | humanizeDuration }} late.{{ range printf "outboxd_backlog_trend{instance=%q,connector=%q} >= -1" $labels.instance $labels.connector | query }} The backlog is {{ if lt .Value 0.0 }}shrinking{{ else if gt .Value 0.0 }}growing{{ else }}unchanged{{ end }}.{{ end }}
+            Events from connector {{ $labels.connector }} are {{ $value | humanizeDuration }} late.{{ range printf "outboxd_backlog_trend{cluster=%q,job=%q,namespace=%q,instance=%q,connector=%q} >= -1" $labels.cluster $labels.job $labels.namespace $labels.instance $labels.connector | query }} The backlog is {{ if lt .Value 0.0 }}shrinking{{ else if gt .Value 0.0 }}growing{{ else }}unchanged{{ end }}.{{ end }}
           meaning: >-
             outboxd is not delivering the events in the database's log, or not fast enough. They stay
             in the log for as long as the server retains it.
@@ -533,9 +593,9 @@ groups:
           timestamp(ALERTS{alertstate="firing", alertname=~"OutboxdPoisonEvent|OutboxdSlotLost|OutboxdEventsLate"}) > time() - 60
         labels: {severity: page}
         annotations:
-          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}behind.md#polling-is-lagging{{ end }}
+          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{cluster=%q,job=%q,namespace=%q,instance=%q,connector=%q,severity=\"page\"} == 1" $labels.cluster $labels.job $labels.namespace $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}behind.md#polling-is-lagging{{ end }}
           summary: >-
-            The oldest row in {{ $labels.table }} has been pending for {{ $value | humanizeDuration }}.{{ range printf "outboxd_backlog_trend{instance=%q,connector=%q} >= -1" $labels.instance $labels.connector | query }} The backlog is {{ if lt .Value 0.0 }}shrinking{{ else if gt .Value 0.0 }}growing{{ else }}unchanged{{ end }}.{{ end }}
+            The oldest row in {{ $labels.table }} has been pending for {{ $value | humanizeDuration }}.{{ range printf "outboxd_backlog_trend{cluster=%q,job=%q,namespace=%q,instance=%q,connector=%q} >= -1" $labels.cluster $labels.job $labels.namespace $labels.instance $labels.connector | query }} The backlog is {{ if lt .Value 0.0 }}shrinking{{ else if gt .Value 0.0 }}growing{{ else }}unchanged{{ end }}.{{ end }}
           meaning: >-
             outboxd is not delivering the rows of the polled table, or not fast enough. No rows have
             been lost.
@@ -559,7 +619,7 @@ groups:
           timestamp(ALERTS{alertstate="firing", alertname=~"OutboxdPoisonEvent|OutboxdSlotLost|OutboxdEventsLate|OutboxdRowsWait"}) > time() - 60
         labels: {severity: page}
         annotations:
-          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}README.md{{ end }}
+          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{cluster=%q,job=%q,namespace=%q,instance=%q,connector=%q,severity=\"page\"} == 1" $labels.cluster $labels.job $labels.namespace $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}README.md{{ end }}
           summary: Connector {{ $labels.connector }} is not delivering.
           meaning: >-
             The process is running, but it is waiting for the database or the broker, or has hit an
@@ -578,7 +638,7 @@ groups:
           timestamp(ALERTS{alertstate="firing", alertname=~"OutboxdPoisonEvent|OutboxdSlotLost|OutboxdEventsLate|OutboxdRowsWait|OutboxdNotReady"}) > time() - 60
         labels: {severity: page}
         annotations:
-          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}restart.md#the-slot-is-inactive{{ end }}
+          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{cluster=%q,job=%q,namespace=%q,instance=%q,connector=%q,severity=\"page\"} == 1" $labels.cluster $labels.job $labels.namespace $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}restart.md#the-slot-is-inactive{{ end }}
           summary: The slot of connector {{ $labels.connector }} is inactive.
           meaning: >-
             The server retains all WAL from the slot's position until its disk is full, or until
@@ -602,7 +662,7 @@ groups:
           timestamp(ALERTS{alertstate="firing", alertname=~"OutboxdPoisonEvent|OutboxdSlotLost|OutboxdEventsLate|OutboxdRowsWait|OutboxdNotReady|OutboxdSlotInactive"}) > time() - 60
         labels: {severity: page}
         annotations:
-          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}behind.md{{ end }}
+          runbook_url: docs/runbooks/{{ with printf "outboxd_problem{cluster=%q,job=%q,namespace=%q,instance=%q,connector=%q,severity=\"page\"} == 1" $labels.cluster $labels.job $labels.namespace $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | reReplaceAll "^[A-Za-z-]+" "$0.md" }}{{ else }}behind.md{{ end }}
           summary: Connector {{ $labels.connector }} has a backlog but is not making progress.
           meaning: >-
             There is unread WAL after the slot's position, but no event has been acknowledged and

@@ -23,6 +23,257 @@ tests:
       - expr: ALERTS{alertname="OutboxdDown",alertstate="firing"}
         eval_time: 15m
         exp_samples: []
+  # Replicas are lost at 6m, so 8m is the first evaluation in which an alert can fire.
+  - name: "OutboxdReplicaDown fires, and nothing pages: a dead standby"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="outboxd",namespace="prod",instance="a"}', values: '1x12'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '1x12'}
+      - {series: 'up{job="outboxd",namespace="prod",instance="b"}', values: '1x5 0x6'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '0x5 stale'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '1x5 stale'}
+    promql_expr_test:
+      - expr: group by (alertname, namespace, connector) (ALERTS{alertname=~".*Down",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="OutboxdReplicaDown",namespace="prod"}', value: 1}
+  - name: "OutboxdReplicaDown fires, and nothing pages: a dead active replica"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="outboxd",namespace="prod",instance="a"}', values: '1x5 0x6'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '1x5 stale'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '0x5 stale'}
+      - {series: 'up{job="outboxd",namespace="prod",instance="b"}', values: '1x12'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '0x5 1x6'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '1x5 0x6'}
+    promql_expr_test:
+      - expr: group by (alertname, namespace, connector) (ALERTS{alertname=~".*Down",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="OutboxdReplicaDown",namespace="prod"}', value: 1}
+  - name: "OutboxdReplicaDown fires, and nothing pages: a deleted pod or a scale-down"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="outboxd",namespace="prod",instance="a"}', values: '1x5 stale'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '1x5 stale'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '0x5 stale'}
+      - {series: 'up{job="outboxd",namespace="prod",instance="b"}', values: '1x12'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '0x5 1x6'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '1x5 0x6'}
+    promql_expr_test:
+      - expr: group by (alertname, namespace, connector) (ALERTS{alertname=~".*Down",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="OutboxdReplicaDown",namespace="prod"}', value: 1}
+  - name: "OutboxdReplicaDown fires, and nothing pages: the second replica has never come up"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="outboxd",namespace="prod",instance="a"}', values: '1x12'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '1x12'}
+      - {series: 'up{job="outboxd",namespace="prod",instance="b"}', values: '0x12'}
+    promql_expr_test:
+      - expr: group by (alertname, namespace, connector) (ALERTS{alertname=~".*Down",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="OutboxdReplicaDown",namespace="prod"}', value: 1}
+  - name: "OutboxdReplicaDown fires, and nothing pages: the other replica takes a snapshot"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="outboxd",namespace="prod",instance="a"}', values: '1x12'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '0x12'}
+      - {series: 'outboxd_snapshot_running{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '1x12'}
+      - {series: 'up{job="outboxd",namespace="prod",instance="b"}', values: '1x5 0x6'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '0x5 stale'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '1x5 stale'}
+    promql_expr_test:
+      - expr: group by (alertname, namespace, connector) (ALERTS{alertname=~".*Down",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="OutboxdReplicaDown",namespace="prod"}', value: 1}
+  - name: "OutboxdReplicaDown fires, and nothing pages: a worker had deleted a connector"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="outboxd",namespace="prod",instance="a"}', values: '1x12'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '1x12'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="a",connector="old"}', values: '1x2 stale'}
+      - {series: 'up{job="outboxd",namespace="prod",instance="b"}', values: '1x5 0x6'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '0x5 stale'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '1x5 stale'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="b",connector="old"}', values: '0x2 stale'}
+    promql_expr_test:
+      - expr: group by (alertname, namespace, connector) (ALERTS{alertname=~".*Down",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="OutboxdReplicaDown",namespace="prod"}', value: 1}
+  - name: "OutboxdReplicaDown does not fire, nor does a page: a rollout that renames the connector"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="outboxd",namespace="prod",instance="a"}', values: '1x4 0 stale'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '1x4 stale'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '0x4 stale'}
+      - {series: 'up{job="outboxd",namespace="prod",instance="b"}', values: '_x3 0 1x8'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="b",connector="new"}', values: '_x4 0 1x7'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="b",connector="new"}', values: '_x4 1 0x7'}
+    promql_expr_test:
+      - expr: group by (alertname, namespace, connector) (ALERTS{alertname=~".*Down",alertstate="firing"})
+        eval_time: 8m
+        exp_samples: []
+  - name: "OutboxdDown fires: both replicas are dead"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="outboxd",namespace="prod",instance="a"}', values: '1x5 0x6'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '1x5 stale'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '0x5 stale'}
+      - {series: 'up{job="outboxd",namespace="prod",instance="b"}', values: '1x5 0x6'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '0x5 stale'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '1x5 stale'}
+    promql_expr_test:
+      - expr: group by (alertname, namespace, connector) (ALERTS{alertname=~".*Down",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="OutboxdDown",namespace="prod",connector="claims"}', value: 1}
+  - name: "OutboxdDown fires: the survivor stays on standby"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="outboxd",namespace="prod",instance="a"}', values: '1x5 0x6'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '1x5 stale'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '0x5 stale'}
+      - {series: 'up{job="outboxd",namespace="prod",instance="b"}', values: '1x12'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '0x12'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '1x12'}
+    promql_expr_test:
+      - expr: group by (alertname, namespace, connector) (ALERTS{alertname=~".*Down",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="OutboxdDown",namespace="prod",connector="claims"}', value: 1}
+          - {labels: '{alertname="OutboxdReplicaDown",namespace="prod"}', value: 1}
+  - name: "OutboxdDown fires: the survivor of a deleted pod stays on standby"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="outboxd",namespace="prod",instance="a"}', values: '1x5 stale'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '1x5 stale'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '0x5 stale'}
+      - {series: 'up{job="outboxd",namespace="prod",instance="b"}', values: '1x12'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '0x12'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '1x12'}
+    promql_expr_test:
+      - expr: group by (alertname, namespace, connector) (ALERTS{alertname=~".*Down",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="OutboxdDown",namespace="prod",connector="claims"}', value: 1}
+          - {labels: '{alertname="OutboxdReplicaDown",namespace="prod"}', value: 1}
+  - name: "OutboxdDown fires: the survivor of a polled table is ready, but on standby"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="outboxd",namespace="prod",instance="a"}', values: '1x5 0x6'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '1x5 stale'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '0x5 stale'}
+      - {series: 'up{job="outboxd",namespace="prod",instance="b"}', values: '1x12'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '1x12'}
+      - {series: 'outboxd_problem{job="outboxd",namespace="prod",instance="b",connector="claims",cause="standby"}', values: '1x12'}
+    promql_expr_test:
+      - expr: group by (alertname, namespace, connector) (ALERTS{alertname=~".*Down",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="OutboxdDown",namespace="prod",connector="claims"}', value: 1}
+          - {labels: '{alertname="OutboxdReplicaDown",namespace="prod"}', value: 1}
+  - name: "OutboxdDown fires: the survivor cannot deliver one connector, and lacks another"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="outboxd",namespace="prod",instance="a"}', values: '1x5 0x6'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '1x5 stale'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '0x5 stale'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="a",connector="orders"}', values: '1x5 stale'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="a",connector="orders"}', values: '0x5 stale'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="a",connector="fine"}', values: '1x5 stale'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="a",connector="fine"}', values: '0x5 stale'}
+      - {series: 'up{job="outboxd",namespace="prod",instance="b"}', values: '1x12'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="b",connector="claims"}', values: '0x12'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="b",connector="fine"}', values: '0x5 1x6'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="b",connector="fine"}', values: '1x5 0x6'}
+    promql_expr_test:
+      - expr: group by (alertname, namespace, connector) (ALERTS{alertname=~".*Down",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="OutboxdDown",namespace="prod",connector="claims"}', value: 1}
+          - {labels: '{alertname="OutboxdDown",namespace="prod",connector="orders"}', value: 1}
+          - {labels: '{alertname="OutboxdReplicaDown",namespace="prod"}', value: 1}
+  - name: "OutboxdDown fires: staging is up in other namespaces, jobs and environments"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="outboxd",namespace="prod",instance="a"}', values: '1x5 0x6'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '1x5 stale'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '0x5 stale'}
+      - {series: 'up{job="outboxd",namespace="staging",instance="a"}', values: '1x12'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="staging",instance="a",connector="claims"}', values: '1x12'}
+      - {series: 'up{job="staging",namespace="prod",instance="a"}', values: '1x12'}
+      - {series: 'outboxd_ready{job="staging",namespace="prod",instance="a",connector="claims"}', values: '1x12'}
+      - {series: 'up{job="outboxd",namespace="prod",env="staging",instance="a"}', values: '1x12'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",env="staging",instance="a",connector="claims"}', values: '1x12'}
+    promql_expr_test:
+      - expr: group by (alertname, namespace, connector) (ALERTS{alertname=~".*Down",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="OutboxdDown",namespace="prod",connector="claims"}', value: 1}
+  - name: "OutboxdDown fires: production's pods are deleted beside staging"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="outboxd",namespace="prod",instance="a"}', values: '1x5 stale'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '1x5 stale'}
+      - {series: 'outboxd_standby{job="outboxd",namespace="prod",instance="a",connector="claims"}', values: '0x5 stale'}
+      - {series: 'up{job="outboxd",namespace="staging",instance="a"}', values: '1x12'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="staging",instance="a",connector="claims"}', values: '1x12'}
+    promql_expr_test:
+      - expr: group by (alertname, namespace, connector) (ALERTS{alertname=~".*Down",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="OutboxdDown",namespace="prod"}', value: 1}
+  - name: "OutboxdDown fires: production has never come up beside staging"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="outboxd",namespace="prod",instance="a"}', values: '0x12'}
+      - {series: 'up{job="outboxd",namespace="staging",instance="a"}', values: '1x12'}
+      - {series: 'outboxd_ready{job="outboxd",namespace="staging",instance="a",connector="claims"}', values: '1x12'}
+    promql_expr_test:
+      - expr: group by (alertname, namespace, connector) (ALERTS{alertname=~".*Down",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="OutboxdDown",namespace="prod"}', value: 1}
+  - name: "OutboxdLatencyHigh fires: a busy staging does not dilute production"
+    interval: 1m
+    input_series:
+      - {series: 'outboxd_commit_to_acknowledged_seconds_bucket{connector="claims",namespace="prod",le="1"}', values: '0+0x8'}
+      - {series: 'outboxd_commit_to_acknowledged_seconds_bucket{connector="claims",namespace="prod",le="10"}', values: '0+1x8'}
+      - {series: 'outboxd_commit_to_acknowledged_seconds_bucket{connector="claims",namespace="prod",le="+Inf"}', values: '0+1x8'}
+      - {series: 'outboxd_commit_to_acknowledged_seconds_bucket{connector="claims",namespace="staging",le="1"}', values: '0+9000x8'}
+      - {series: 'outboxd_commit_to_acknowledged_seconds_bucket{connector="claims",namespace="staging",le="10"}', values: '0+9000x8'}
+      - {series: 'outboxd_commit_to_acknowledged_seconds_bucket{connector="claims",namespace="staging",le="+Inf"}', values: '0+9000x8'}
+    promql_expr_test:
+      - expr: group by (namespace) (ALERTS{alertname="OutboxdLatencyHigh",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{namespace="prod"}', value: 1}
+  - name: "OutboxdSlotUnread fires without outboxd"
+    interval: 1m
+    input_series:
+      - {series: 'pg_replication_slots_pg_wal_lsn_diff{slot_name="claims",database="shop"}', values: '6442450944x10'}
+      - {series: 'pg_replication_slots_active{slot_name="claims",database="shop"}', values: '0x10'}
+    promql_expr_test:
+      - expr: group by (slot_name) (ALERTS{alertname="OutboxdSlotUnread",alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{slot_name="claims"}', value: 1}
+  - name: "OutboxdSlotUnread does not fire: the slot is active, small or physical"
+    interval: 1m
+    input_series:
+      - {series: 'pg_replication_slots_pg_wal_lsn_diff{slot_name="claims",database="shop"}', values: '6442450944x10'}
+      - {series: 'pg_replication_slots_active{slot_name="claims",database="shop"}', values: '1x10'}
+      - {series: 'pg_replication_slots_pg_wal_lsn_diff{slot_name="orders",database="shop"}', values: '1000x10'}
+      - {series: 'pg_replication_slots_pg_wal_lsn_diff{slot_name="standby"}', values: '6442450944x10'}
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdSlotUnread"}
+        eval_time: 10m
+        exp_samples: []
   - name: "OutboxdNotReady fires"
     interval: 1m
     input_series:

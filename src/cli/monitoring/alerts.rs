@@ -97,15 +97,28 @@ const LIMITS: [Limit; 16] = [
 const DEFAULT_RUNBOOKS_URL: &str = "docs/runbooks";
 /// A Prometheus template for the runbook of the connector's most urgent cause, up to its default. A
 /// label would restart an alert's `for` period whenever the cause changed.
-const RUNBOOK_OF_CAUSE: &str = r#"{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" | <<to-link>> }}{{ else }}"#;
+const RUNBOOK_OF_CAUSE: &str = r#"{{ with printf "outboxd_problem{<<replica>>,severity=\"page\"} == 1" <<replica-values>> | query }}{{ . | first | label "runbook" | <<to-link>> }}{{ else }}"#;
 /// A Prometheus template function that turns a runbook's name, `PAGE` or `PAGE#SECTION`, into its link.
 const NAME_TO_LINK: &str = r#"reReplaceAll "^[A-Za-z-]+" "$0.md""#;
 
 /// A Prometheus template for a sentence about the trend of the connector's backlog, if that is known.
-const BACKLOG_TREND: &str = r#"{{ range printf "outboxd_backlog_trend{instance=%q,connector=%q} >= -1" $labels.instance $labels.connector | query }} The backlog is {{ if lt .Value 0.0 }}shrinking{{ else if gt .Value 0.0 }}growing{{ else }}unchanged{{ end }}.{{ end }}"#;
+const BACKLOG_TREND: &str = r#"{{ range printf "outboxd_backlog_trend{<<replica>>} >= -1" <<replica-values>> | query }} The backlog is {{ if lt .Value 0.0 }}shrinking{{ else if gt .Value 0.0 }}growing{{ else }}unchanged{{ end }}.{{ end }}"#;
 
 /// The labels that the replicas of a connector share, and that tell it from other connectors.
 const CONNECTOR_LABELS: &str = "cluster, job, namespace, connector";
+
+/// The labels that the processes of a deployment share. There are more than for a connector, because
+/// these are never compared with an alert's labels, to which users often add their own `env`.
+const DEPLOYMENT_LABELS: &str = "cluster, env, environment, job, namespace";
+
+/// A format for the matchers that select an alert's replica, and its arguments. Two deployments can
+/// have the same `instance`.
+const REPLICA_MATCHERS: &str = "cluster=%q,job=%q,namespace=%q,instance=%q,connector=%q";
+const REPLICA_VALUES: &str =
+    "$labels.cluster $labels.job $labels.namespace $labels.instance $labels.connector";
+
+/// The default of `--slots`, which the Helm chart replaces.
+const ALL_SLOTS: &str = ".+";
 
 /// Maximum number of process starts in 15 minutes.
 const MAX_RESTARTS: &str = "3";
@@ -125,6 +138,9 @@ pub(in crate::cli) struct AlertsArgs {
     /// Name of the Prometheus scrape job.
     #[arg(long, default_value = "outboxd")]
     job: String,
+    /// Regular expression for the slots to watch in postgres_exporter's metrics.
+    #[arg(long, value_name = "REGEX", default_value = ALL_SLOTS)]
+    slots: String,
     /// Base URL for runbook links: the project's docs/runbooks directory, or your own copy.
     #[arg(long, value_name = "URL", default_value = DEFAULT_RUNBOOKS_URL)]
     runbooks: String,
@@ -170,6 +186,13 @@ impl AlertsArgs {
         if self.job.contains(['"', '\\', '\n']) {
             return Err("--job: not a valid Prometheus job name".to_owned());
         }
+        // Prometheus refuses all rules if one has an invalid expression.
+        if self.slots.contains(['"', '\\', '\n']) || fancy_regex::Regex::new(&self.slots).is_err() {
+            return Err(
+                "--slots: expected a regular expression without quotes or backslashes, such as claims|orders"
+                    .to_owned(),
+            );
+        }
         // The URL is inserted into the YAML unquoted.
         if self
             .runbooks
@@ -179,11 +202,15 @@ impl AlertsArgs {
         }
         let mut rules = general_pages::silence_under_specific_pages(RULES_TEMPLATE)
             .replace("<<connector>>", CONNECTOR_LABELS)
+            .replace("<<deployment>>", DEPLOYMENT_LABELS)
             .replace("<<job>>", &self.job)
+            .replace("<<slots>>", &self.slots)
             .replace("<<runbooks>>", self.runbooks.trim_end_matches('/'))
             .replace("<<cause-or>>", RUNBOOK_OF_CAUSE)
             .replace("<<to-link>>", NAME_TO_LINK)
             .replace("<<trend>>", BACKLOG_TREND)
+            .replace("<<replica>>", REPLICA_MATCHERS)
+            .replace("<<replica-values>>", REPLICA_VALUES)
             .replace("<<labels>>", &labels)
             .replace("<<restarts>>", MAX_RESTARTS);
         let mut overrides = Vec::new();
@@ -210,6 +237,7 @@ impl AlertsArgs {
 pub(in crate::cli) fn default_rules() -> String {
     let arguments = AlertsArgs {
         job: "outboxd".to_owned(),
+        slots: ALL_SLOTS.to_owned(),
         runbooks: DEFAULT_RUNBOOKS_URL.to_owned(),
         labels: Vec::new(),
         limits: Vec::new(),
@@ -245,6 +273,7 @@ mod tests {
         let to_strings = |items: &[&str]| items.iter().map(|text| (*text).to_owned()).collect();
         AlertsArgs {
             job: "relays".to_owned(),
+            slots: "claims|orders".to_owned(),
             runbooks: "https://wiki/runbooks/".to_owned(),
             labels: to_strings(labels),
             limits: to_strings(limits),
@@ -256,6 +285,7 @@ mod tests {
     fn arguments_are_substituted_and_no_placeholder_remains() {
         let rules = alerts(&["team=payments"], &["retained-wal=10GiB", "latency=0.5"]).unwrap();
         assert!(rules.contains(r#"up{job="relays"}"#));
+        assert!(rules.contains(r#"slot_name=~"claims|orders"}"#));
         assert!(rules.contains(r#"{severity: page, team: "payments"}"#));
         assert!(rules.contains("outboxd_slot_retained_wal_bytes > 10737418240\n"));
         assert!(rules.contains("> 0.5\n"));

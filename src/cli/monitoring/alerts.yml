@@ -7,19 +7,79 @@ groups:
   - name: outboxd
     rules:
       - alert: OutboxdDown
-        expr: up{job="<<job>>"} == 0 or absent(up{job="<<job>>"})
+        # The parts, in order:
+        # 1. The connectors of a target that is down, except those that it had dropped before.
+        # 2. Those whose active replica has left service discovery, and that have only standbys.
+        # 3. Neither counts while a replica is delivering.
+        # 4. A deployment without a target that is up, whether or not its connectors are known.
+        # 5. A job without targets.
+        expr: >-
+          group by (<<deployment>>, connector) (
+          last_over_time(outboxd_ready[1d]) and on (<<deployment>>, instance) up{job="<<job>>"} == 0
+          unless on (<<deployment>>, instance, connector)
+          max by (<<deployment>>, instance, connector) (max_over_time(timestamp(outboxd_ready)[1d:1m])) + 90
+          < on (<<deployment>>, instance) group_left ()
+          max by (<<deployment>>, instance) (max_over_time((timestamp(up{job="<<job>>"}) and up{job="<<job>>"} == 1)[1d:1m]))
+          or (last_over_time(outboxd_standby[1h]) == 0 unless on (<<deployment>>, instance) up{job="<<job>>"})
+          and on (<<deployment>>, connector) min by (<<deployment>>, connector)
+          (outboxd_standby and on (<<deployment>>, instance) up{job="<<job>>"} == 1) == 1
+          )
+          unless on (<<deployment>>, connector) (
+          (outboxd_snapshot_running == 1
+          or outboxd_ready == 1 unless ignoring (cause, severity, runbook) outboxd_problem{cause="standby"} > 0)
+          and on (<<deployment>>, instance) up{job="<<job>>"} == 1
+          )
+          or on (<<deployment>>) (
+          group by (<<deployment>>) (last_over_time(up{job="<<job>>"}[1d]))
+          unless on (<<deployment>>) up{job="<<job>>"} == 1
+          )
+          or absent_over_time(up{job="<<job>>"}[1d])
         for: 2m
         labels: {severity: page<<labels>>}
         annotations:
           runbook_url: <<runbooks>>/restart.md
-          summary: outboxd is not responding.
+          summary: outboxd is not responding, and no replica has taken over.
           meaning: >-
-            An instance is down, which may be only a standby. Unless another one is active, no events
-            are being delivered. With a replication slot, the server then retains all WAL from the
-            slot's position, which can fill its disk within hours.
+            No events are being delivered for the connector in the labels, or else for any of the
+            job's. With a replication slot, the server retains all WAL from the slot's position,
+            which can fill its disk within hours.
           action: >-
             Check the container's last log lines, then restart it. Exit code 2 indicates a
             configuration error and code 3 a database problem; run "outboxd check FILE".
+
+      - alert: OutboxdReplicaDown
+        # A deleted pod leaves fewer targets. The extra pod of a rollout lasts less than five minutes.
+        expr: >-
+          (up{job="<<job>>"} == 0
+          or count by (<<deployment>>) (up{job="<<job>>"})
+          < max_over_time(min_over_time(count by (<<deployment>>) (up{job="<<job>>"} == 1)[5m:15s])[1h:15s]))
+          and on (<<deployment>>) up{job="<<job>>"} == 1
+        for: 2m
+        labels: {severity: warn<<labels>>}
+        annotations:
+          runbook_url: <<runbooks>>/restart.md
+          summary: A replica of outboxd is not responding, or has disappeared.
+          meaning: >-
+            Another process is running, but there may be no standby for it. If a connector is not
+            being delivered, OutboxdDown fires too. After a scale-down, this warning ends within an hour.
+          action: Check the replica's last log lines, or why its pod was not replaced, then restart it.
+
+      - alert: OutboxdSlotUnread
+        # These metrics are postgres_exporter's, so they outlast outboxd. Only logical slots have a database.
+        expr: >-
+          pg_replication_slots_pg_wal_lsn_diff{database!="",slot_name=~"<<slots>>"} > <<retained-wal>>
+          unless pg_replication_slots_active == 1
+        for: 10m
+        labels: {severity: page<<labels>>}
+        annotations:
+          runbook_url: <<runbooks>>/disk-filling.md
+          summary: postgres_exporter reports that an inactive slot retains {{ $value | humanize1024 }}B of WAL.
+          meaning: >-
+            Nothing is reading slot {{ $labels.slot_name }} of database {{ $labels.database }}. The
+            server retains all WAL from its position until the disk is full, or until
+            max_slot_wal_keep_size is reached and the slot is invalidated.
+          action: >-
+            Start the slot's connector. If it is retired, follow outboxd runbook decommission.
 
       - alert: OutboxdSlotAbandoned
         expr: outboxd_abandoned_slot_retained_wal_bytes
@@ -274,7 +334,7 @@ groups:
       - alert: OutboxdLatencyHigh
         # The range is shorter than the wait, so that one pause raises no alert.
         expr: >-
-          histogram_quantile(0.99, sum by (connector, le)
+          histogram_quantile(0.99, sum by (<<connector>>, le)
           (rate(outboxd_commit_to_acknowledged_seconds_bucket[2m]))) > <<latency>>
         for: 5m
         labels: {severity: warn<<labels>>}

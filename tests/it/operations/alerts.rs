@@ -104,7 +104,8 @@ async fn write_wal(database: &TestDatabase) {
     }
 }
 
-/// Every alert must be mentioned by a test in this file.
+/// Every alert must be mentioned by a test in this file. "OutboxdSlotUnread" reads postgres_exporter's
+/// metrics, so only alerts_test.yml tests it.
 #[test]
 fn every_alert_has_a_test() {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/operations/alerts.rs");
@@ -309,6 +310,29 @@ async fn second_reader_and_crash_loop_fire_alerts() {
         prometheus.wait_for_series(&query).await;
     }
     wait_for_alerts(&prometheus, &["OutboxdCrashLoop"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_replica_warns_and_losing_both_pages() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let setup = Setup::new(&database);
+    let mut active = setup.start().await;
+    let mut standby = setup.spawn();
+    standby.wait_for_cause("standby").await;
+    let active_address = active.wait_for_http_address().await;
+    let standby_address = standby.wait_for_http_address().await;
+    let rules = shortened_rules(&[]);
+    let prometheus = Prometheus::start_for(&[&active_address, &standby_address], &rules).await;
+    prometheus.wait_for_series("sum(up) == 2").await;
+
+    active.kill();
+    wait_for_alerts(&prometheus, &["OutboxdReplicaDown"]).await;
+    let only_warns = "ALERTS{alertname='OutboxdReplicaDown'} unless on () ALERTS{severity='page'}";
+    prometheus.wait_for_series(only_warns).await;
+
+    standby.kill();
+    let pages = "ALERTS{alertname='OutboxdDown',alertstate='firing',connector!=''}";
+    prometheus.wait_for_series(pages).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
