@@ -45,6 +45,11 @@ providers:
   secrets: []
   configmaps: []
 
+# The chart refuses a file that needs a variable or a path that the pod lacks, or that names localhost
+# without a sidecar in initContainers. List what your image or a webhook supplies, such as
+# [DATABASE_PASSWORD, /vault/secrets, localhost].
+provided: []
+
 http:
   # Use "::" in an IPv6 cluster.
   host: 0.0.0.0
@@ -153,13 +158,17 @@ prometheusRule:
   alertLabels: {}
   # The URL of your copy of docs/runbooks.
   runbooksUrl: ""
+  # The label matchers for this release's slots in postgres_exporter's metrics, such as
+  # namespace="db",slot_name="claims". Defaults to each slot.name in the connectors above. Without any,
+  # OutboxdSlotUnread is left out.
+  slotSelector: ""
   # Names of alerts to leave out, such as OutboxdPaused.
   disabled: []
   # Replaces the default rules. To change a threshold, save the output of `outboxd alerts --limit ...`
   # and pass it with --set-file prometheusRule.rules=FILE.
   rules: ""
 
-# A ConfigMap for Grafana's dashboard sidecar. The dashboard shows all releases, so enable it once.
+# A ConfigMap for Grafana's dashboard sidecar. The dashboard has variables to select a release, so enable it once.
 dashboard:
   enabled: false
   # Defaults to the release's namespace.

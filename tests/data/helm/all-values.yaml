@@ -5,6 +5,7 @@ image:
 imagePullSecrets: [{name: registry}]
 secrets:
   kafka: {secretName: kafka, optional: true}
+  database: {secretName: database}
 providers: {secrets: [database], configmaps: [settings]}
 http: {host: "::", port: 9404, token: {secretName: tokens, key: outboxd.token}}
 logLevel: debug

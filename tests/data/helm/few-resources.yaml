@@ -11,3 +11,4 @@ securityContext: null
 extraArgs: null
 affinity: null
 commonLabels: null
+provided: [/run/secrets/claims]

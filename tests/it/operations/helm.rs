@@ -2,6 +2,7 @@
 //! schemas.
 
 mod delivery;
+mod init;
 mod monitoring;
 pub mod pod;
 mod strimzi;
@@ -52,7 +53,8 @@ impl Release {
         // Unlike `helm template`, this also renders the notes. It does not connect to a cluster.
         helm.args(["install", "relay", "--dry-run=client"]);
         helm.arg(project_dir().join("docker/helm/outboxd"));
-        helm.args(["--namespace=events", "--output=json"]);
+        helm.args(["--namespace=events", "--output=json", "--values"]);
+        helm.arg(project_dir().join("tests/data/helm/local-servers.yaml"));
 
         let output = helm.args(flags).output().expect("run Helm");
         let output = CommandOutput::from_output(output);

@@ -46,7 +46,10 @@ fn alerts_and_dashboard_are_the_shipped_ones_for_this_release() {
         let unscoped = expr
             .replace(&format!("{{{SCOPE}}}"), "")
             .replace(&format!("{SCOPE},"), "");
-        assert_eq!(unscoped, original_expr.replace(r#"{job="outboxd"}"#, ""));
+        let expected = original_expr
+            .replace(r#"{job="outboxd"}"#, "")
+            .replace(r#"slot_name=~".+""#, r#"slot_name=~"claims_outbox_slot""#);
+        assert_eq!(unscoped, expected);
         assert_eq!(rule["labels"]["severity"], original["labels"]["severity"]);
         assert_eq!(rule["labels"]["team"], "payments");
         let url = text(&original["annotations"]["runbook_url"]);
@@ -91,4 +94,19 @@ fn alerts_accept_other_limits_and_can_be_disabled() {
     assert!(rules.iter().any(|rule| text(&rule["expr"]).contains(&expr)));
     assert!(rules.iter().all(|rule| rule["alert"] != "OutboxdDown"));
     assert!(release.notes.contains("serviceMonitor.enabled=true"));
+}
+
+#[test]
+fn exporter_rule_is_left_out_unless_slots_are_known() {
+    let find_rule = |selector: &str| {
+        let values = json!({"prometheusRule": {"enabled": true, "slotSelector": selector}});
+        let release = Release::render(&["worker"], &values);
+        let mut rules = rules(&release.resource("PrometheusRule")["spec"]).iter();
+        let rule = rules.find(|rule| rule["alert"] == "OutboxdSlotUnread")?;
+        Some(text(&rule["expr"]).to_owned())
+    };
+
+    assert_eq!(find_rule(""), None);
+    let expr = find_rule(r#"namespace="db""#).expect("the rule");
+    assert!(expr.contains(r#"{database!="",namespace="db"}"#), "{expr}");
 }

@@ -1,0 +1,2 @@
+# The tests run a pod as a local process, beside their servers.
+provided: [localhost]
