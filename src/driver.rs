@@ -41,7 +41,7 @@ pub(crate) use run::{
     CLOSING_GRACE, ThreadFailure, run_all, run_alone, run_among_others, watch_idle_slot,
 };
 pub(crate) use setup::SetupRequest;
-pub(crate) use status::{Details, Field, Remark, SourceBacklog, TableFields};
+pub(crate) use status::{Details, Field, PendingEvents, Remark, SourceBacklog, TableFields};
 pub(crate) use takeover::worker::{
     Aspect, Difference, Reason, RowKind, TableHistory, WorkerHistory, WorkerVerdict,
     find_worker_records, peek_delivered_row,

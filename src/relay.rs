@@ -13,7 +13,6 @@
 
 mod audit;
 mod backoff;
-pub(crate) mod change_tables;
 pub(crate) mod changes;
 pub(crate) mod cleanup;
 mod delivery;
@@ -63,7 +62,7 @@ pub(crate) use gaps::wal::{
     Place as StorePlace, State as WalState, Stored as StoredState, WalStore,
 };
 pub use offsets::OffsetLookup;
-pub(crate) use offsets::{return_offset, worker_offset};
+pub(crate) use offsets::{find as find_offset, return_offset, worker_offset};
 pub(crate) use pause::{store_log_pause, store_wal_pause};
 pub use planned::PlannedTable;
 pub(crate) use poll::{

@@ -6,15 +6,17 @@ mod progress;
 use std::path::PathBuf;
 
 use clap::Args;
-use serde_json::json;
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::config_args::ConfigArgs;
 use super::terminal::{Diagnostic, Screen, TerminalReport, Tone, escape_controls};
 use super::verdict::{InstanceArgs, describe};
 use super::{Exit, Terminal, print_data, print_line, print_verbatim, run_command};
 use crate::config::Connector;
-use crate::driver::{self, CommandError, Output as _, Remark};
+use crate::driver::{self, CommandError, Output as _, PendingEvents, Remark};
 use crate::model::{Cause, Fix};
+use crate::ops::BlockerView;
 use crate::spelling::spell;
 use progress::Progress;
 
@@ -35,6 +37,19 @@ pub(super) struct StatusArgs {
     /// been delivered.
     #[arg(long)]
     for_upgrade: bool,
+}
+
+/// The JSON form. Scripts depend on it: keys may be added but never renamed. Unknown values are null.
+#[derive(Serialize)]
+struct StatusJson<'s> {
+    #[serde(flatten)]
+    source: Value,
+    #[serde(flatten)]
+    pending: PendingEvents,
+    connector: &'s str,
+    blockers: &'s [BlockerView],
+    progress: Value,
+    verdict: Value,
 }
 
 impl StatusArgs {
@@ -111,13 +126,15 @@ impl StatusArgs {
         let unread_events = unread_events.filter(|_| summary.is_healthy && upgrade.is_none());
 
         if self.json {
-            if let Some(fields) = summary.json.as_object_mut() {
-                fields.insert("connector".to_owned(), json!(config.name));
-                fields.insert("blockers".to_owned(), json!(verdict.blockers));
-                fields.insert("progress".to_owned(), progress.to_json());
-                fields.insert("verdict".to_owned(), verdict.to_json());
-            }
-            print_verbatim(&format_args!("{:#}", summary.json));
+            let status = StatusJson {
+                source: summary.json,
+                pending: summary.pending,
+                connector: &config.name,
+                blockers: &verdict.blockers,
+                progress: progress.to_json(),
+                verdict: verdict.to_json(),
+            };
+            print_verbatim(&format_args!("{:#}", json!(status)));
         } else if let Some(screen) = Screen::stdout() {
             let tone = match is_healthy {
                 true => verdict.tone(),

@@ -1,5 +1,6 @@
 //! The driver for every change log whose position outboxd stores.
 
+mod adopt;
 mod database;
 mod skip;
 mod status;
@@ -9,7 +10,9 @@ use std::convert::Infallible;
 
 use async_trait::async_trait;
 
-pub(super) use database::{ChangeDatabase, LogDetails, LogName};
+pub(super) use adopt::{LogTakeover, OffsetReturn};
+pub(super) use database::{ChangeDatabase, LogName};
+pub(super) use status::LogReport;
 
 use super::command::{CommandError, Output};
 use super::dead_rows::DeadRows;
@@ -87,20 +90,7 @@ impl SourceDriver for ChangeDriver<'_> {
                  pending events"
             )));
         }
-        let mut summary = match self.0.detailed_status().await? {
-            Some(summary) => summary,
-            None => status::summarize(self.0).await?,
-        };
-        match StoredGaps::Changes(self.0).list().await {
-            Ok(gaps) => {
-                status::add_gaps(&mut summary, &gaps, self.0.settings());
-                status::count_rows(&mut summary, &gaps, self.0).await;
-            }
-            // The status has the reason, such as a missing position table.
-            Err(_) if !summary.is_healthy => {}
-            Err(error) => return Err(error.into()),
-        }
-        Ok(summary)
+        Ok(Box::pin(status::summarize(self.0)).await?)
     }
 
     async fn follow(&self, follower: &FollowQueue) -> Result<Infallible, Failure> {
@@ -136,7 +126,8 @@ impl SourceDriver for ChangeDriver<'_> {
     }
 
     async fn adopt(&self) -> Result<Predecessor, CommandError> {
-        self.0.adopt().await.map(Predecessor::Debezium)
+        let facts = self.0.adopt().await?;
+        Ok(Predecessor::Debezium(facts.describe(self.0.settings())))
     }
 
     fn gaps(&self) -> Result<StoredGaps<'_>, CommandError> {

@@ -9,15 +9,16 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use super::changes::{ChangeDatabase, LogDetails, LogName};
+use super::changes::{ChangeDatabase, LogName, LogReport, LogTakeover};
 use super::polled::PolledDatabase;
 use super::setup::{NewTablePlan, admit_polling, refuse_to_apply, write_deletions};
 use super::teardown::{Inventory, TeardownRequest};
-use super::{CommandError, Output, SetupRequest, Takeover};
+use super::{CommandError, Output, SetupRequest};
 use crate::config::{MySqlSettings, PollConfig, Settings};
 use crate::model::TableName;
+use crate::relay::Failure;
 use crate::relay::changes::ChangeConfig;
-use crate::source::changes::{ChangeSource, SourcePosition};
+use crate::source::changes::ChangeSource;
 use setup::Script;
 
 impl ChangeConfig for MySqlSettings {
@@ -98,11 +99,11 @@ impl ChangeDatabase for MySqlSettings {
         NewTablePlan::default()
     }
 
-    async fn adopt(&self) -> Result<Takeover, CommandError> {
+    async fn adopt(&self) -> Result<LogTakeover, CommandError> {
         adopt::adopt(self).await
     }
 
-    async fn log_details(&self, stored: Option<&SourcePosition>) -> LogDetails {
-        Box::pin(status::describe_binlog(self, stored)).await
+    async fn read_status(&self) -> Result<LogReport, Failure> {
+        Box::pin(status::read(self)).await
     }
 }

@@ -1,22 +1,21 @@
 //! What the commands need from SQL Server, for polled tables and for change tables.
 
 mod adopt;
+mod change_tables;
 mod setup;
-
 mod status;
 mod teardown;
 
 use async_trait::async_trait;
 
-use super::changes::{ChangeDatabase, LogName};
+use super::changes::{ChangeDatabase, LogName, LogReport, LogTakeover};
 use super::polled::PolledDatabase;
 use super::setup::{NewTablePlan, admit_polling, refuse_to_apply, write_deletions};
-use super::status::Summary;
-use super::takeover::Takeover;
 use super::teardown::{Inventory, TeardownRequest};
 use super::{CommandError, Output, SetupRequest};
 use crate::config::{PollConfig, SqlServerSettings};
 use crate::model::TableName;
+use crate::relay::Failure;
 use crate::relay::changes::ChangeConfig;
 use crate::source::sqlserver::LogPosition;
 
@@ -88,8 +87,8 @@ impl ChangeDatabase for SqlServerSettings {
         NewTablePlan::default()
     }
 
-    async fn detailed_status(&self) -> Result<Option<Summary>, CommandError> {
-        status::summarize(self).await.map(Some)
+    async fn read_status(&self) -> Result<LogReport, Failure> {
+        Box::pin(status::read(self)).await
     }
 
     fn normalise_position(&self, text: &str) -> Result<String, String> {
@@ -97,7 +96,7 @@ impl ChangeDatabase for SqlServerSettings {
         Ok(position.map_err(|error| error.to_string())?.to_string())
     }
 
-    async fn adopt(&self) -> Result<Takeover, CommandError> {
-        adopt::adopt(self).await
+    async fn adopt(&self) -> Result<LogTakeover, CommandError> {
+        Ok(Box::pin(adopt::adopt(self)).await?)
     }
 }

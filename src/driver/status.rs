@@ -1,23 +1,26 @@
 //! The form in which every source reports its status.
 
 mod details;
+mod pending;
 
 use serde::Serialize;
 use serde_json::Value;
 
 pub(crate) use details::{Details, Field, Remark, TableFields};
+pub(crate) use pending::{PendingEvents, UnsentRows};
 
-use super::CommandError;
+use crate::config::Settings;
 use crate::model::finding::Finding;
-use crate::model::quantity;
-use crate::model::{Cause, OldestEvent};
+use crate::model::{Cause, GapView, OldestEvent};
 use crate::ops::BlockerView;
-use crate::relay::PreflightError;
+use crate::relay::{GapList, PreflightError};
 
 /// A connector's status, ready to print.
 pub(crate) struct Summary {
     pub(crate) details: Details,
+    /// The source's own keys of the JSON form. They are only printed.
     pub(crate) json: Value,
+    pub(crate) pending: PendingEvents,
     /// The causes of the problems that `details` describes.
     pub(crate) causes: Vec<Cause>,
     /// The blockers that the database itself shows.
@@ -40,19 +43,29 @@ pub(crate) struct SourceBacklog {
     pub(crate) unsent_rows: Option<UnsentRows>,
 }
 
-/// The number of rows that a snapshot has yet to send.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct UnsentRows {
-    pub(crate) count: u64,
-    pub(crate) is_lower_bound: bool,
+/// The stored gaps of a connector that reads a log.
+#[derive(Debug, Serialize)]
+pub(super) struct GapStatus {
+    #[serde(rename = "gaps")]
+    pub(super) open: Vec<GapView>,
+    /// The period that was left to a manual audit, if any. It does not affect the exit code.
+    pub(super) unverified: Option<GapView>,
+    /// Whether the connector can store gaps.
+    #[serde(rename = "gaps_stored")]
+    pub(super) is_stored: bool,
 }
 
-impl From<Option<u64>> for UnsentRows {
-    fn from(count: Option<u64>) -> Self {
+impl GapStatus {
+    pub(super) fn new(gaps: &GapList, settings: &Settings) -> Self {
         Self {
-            count: count.unwrap_or_default(),
-            is_lower_bound: count.is_none(),
+            open: gaps.views(settings),
+            unverified: gaps.unverified_view(settings),
+            is_stored: gaps.is_stored,
         }
+    }
+
+    pub(super) fn remarks(&self) -> impl Iterator<Item = Remark> {
+        self.open.iter().chain(&self.unverified).map(Remark::from)
     }
 }
 
@@ -63,57 +76,15 @@ pub(crate) struct UpgradeCheck {
 }
 
 impl Summary {
-    pub(super) fn new(
-        status: &impl Serialize,
-        details: Details,
-        (is_healthy, causes): (bool, Vec<Cause>),
-        backlog: SourceBacklog,
-        upgrade: Option<UpgradeCheck>,
-    ) -> Result<Self, CommandError> {
-        let json = serde_json::to_value(status).map_err(CommandError::failed)?;
-        Ok(Self {
-            details,
-            json,
-            causes,
-            blockers: Vec::new(),
-            backlog,
-            is_healthy,
-            upgrade,
-        })
-    }
-
     /// Adds the rows that a snapshot has yet to send to the log's pending events.
     pub(crate) fn add_unsent_rows(&mut self, rows: UnsentRows) {
-        let Some(json) = self.json.as_object_mut() else {
-            return;
-        };
-        let in_log = json.get("pending_events").and_then(Value::as_u64);
-        let is_exact = json.get("pending_events_more") == Some(&Value::Bool(false));
-        let has_more = rows.is_lower_bound || in_log.is_none() || !is_exact;
-        let events = in_log.unwrap_or_default() + rows.count;
+        self.pending.add_unsent_rows(rows);
 
-        json.insert("pending_events".to_owned(), events.into());
-        json.insert("pending_events_more".to_owned(), has_more.into());
-        if let Some(reason) = json.get_mut("pending_events_unknown") {
-            *reason = Value::Null;
-        }
-
-        let bound = if has_more { " or more" } else { "" };
-        let value = if events == 0 && has_more {
-            "unknown: the unsent existing rows cannot be counted from here".to_owned()
-        } else {
-            let events = quantity(events, "event", "events");
-            format!("{events}{bound}, including the unsent existing rows")
-        };
-        let field = Field::new("pending", value);
-        match self
-            .details
-            .fields
-            .iter_mut()
-            .find(|it| it.name == field.name)
-        {
-            Some(own) => *own = field,
-            None => self.details.fields.push(field),
+        let pending = self.pending.to_field();
+        let fields = &mut self.details.fields;
+        match fields.iter_mut().find(|field| field.name == pending.name) {
+            Some(field) => *field = pending,
+            None => fields.push(pending),
         }
     }
 }
@@ -123,13 +94,4 @@ pub(super) fn causes_of<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> 
     let errors = findings.into_iter().map(std::slice::from_ref);
     let errors = errors.filter_map(PreflightError::from_findings);
     errors.map(|error| error.cause()).collect()
-}
-
-/// Says who reads a change log.
-pub(super) fn describe_reader(is_claimed: Option<bool>) -> &'static str {
-    match is_claimed {
-        Some(true) => "an outboxd instance",
-        Some(false) => "none",
-        None => "unknown",
-    }
 }

@@ -118,11 +118,3 @@ pub(super) fn stop_instructions(config: &Settings) -> String {
         }
     }
 }
-
-pub(super) fn numbered_list(title: &str, steps: &[String]) -> String {
-    let mut text = format!("{title}\n");
-    for (number, step) in (1..).zip(steps) {
-        text.push_str(&format!("  {number}. {step}\n"));
-    }
-    text
-}

@@ -66,7 +66,7 @@ pub enum OffsetLookup<O = DebeziumOffset> {
 
 /// Looks up the connector's offset in its configured store. The source partition must match
 /// both `topic.prefix` and `matches_source`. `parse` parses the offset.
-pub(super) async fn find<O>(
+pub(crate) async fn find<O>(
     config: &Settings,
     matches_source: impl Fn(&Value) -> bool,
     parse: impl FnOnce(&Value) -> Option<O>,

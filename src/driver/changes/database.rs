@@ -2,12 +2,12 @@
 
 use async_trait::async_trait;
 
+use super::{LogReport, LogTakeover};
 use crate::driver::setup::{NewTablePlan, SetupRequest};
-use crate::driver::status::{Field, Summary};
 use crate::driver::teardown::Inventory;
-use crate::driver::{CommandError, Output, Takeover};
+use crate::driver::{CommandError, Output};
+use crate::relay::Failure;
 use crate::relay::changes::ChangeConfig;
-use crate::source::changes::SourcePosition;
 
 /// The words for a change log in messages.
 pub(crate) struct LogName {
@@ -19,18 +19,7 @@ pub(crate) struct LogName {
     pub(crate) heading: &'static str,
 }
 
-/// What `status` says about a log, besides the connector's progress in it.
-#[derive(Default)]
-pub(crate) struct LogDetails {
-    pub(crate) fields: Vec<Field>,
-    /// The further keys of the JSON form.
-    pub(crate) json: Vec<(&'static str, serde_json::Value)>,
-    /// The number at which the source stops counting pending events.
-    pub(crate) max_count: Option<u64>,
-}
-
-/// What the commands need from a database beyond its change source. The provided methods refuse
-/// the command, or give a result that suits any change log.
+/// What the commands need from a database beyond its change source.
 #[async_trait(?Send)]
 pub(crate) trait ChangeDatabase: ChangeConfig {
     fn log_name(&self) -> LogName;
@@ -39,24 +28,14 @@ pub(crate) trait ChangeDatabase: ChangeConfig {
     async fn keep_objects(&self, inventory: &mut Inventory);
 
     /// See [`SourceDriver::set_up`](crate::driver::SourceDriver::set_up).
-    async fn set_up(&self, _: &SetupRequest, _: &dyn Output) -> Result<(), CommandError> {
-        Err(self.log_name().refuse("setup"))
-    }
+    async fn set_up(&self, request: &SetupRequest, output: &dyn Output)
+    -> Result<(), CommandError>;
 
     /// See [`SourceDriver::plan_new_table`](crate::driver::SourceDriver::plan_new_table).
-    fn plan_new_table(&self, _: &dyn Output) -> NewTablePlan {
-        NewTablePlan::default()
-    }
+    fn plan_new_table(&self, output: &dyn Output) -> NewTablePlan;
 
-    /// Returns a status in the database's own terms, if it has more to tell than any change log.
-    async fn detailed_status(&self) -> Result<Option<Summary>, CommandError> {
-        Ok(None)
-    }
-
-    /// Describes the log for a status that is not [detailed](Self::detailed_status).
-    async fn log_details(&self, _stored: Option<&SourcePosition>) -> LogDetails {
-        LogDetails::default()
-    }
+    /// Queries the log and the connector's progress in it. Changes nothing.
+    async fn read_status(&self) -> Result<LogReport, Failure>;
 
     /// Validates a position from the command line, and returns it as messages show it.
     fn normalise_position(&self, text: &str) -> Result<String, String> {
@@ -64,16 +43,5 @@ pub(crate) trait ChangeDatabase: ChangeConfig {
     }
 
     /// See [`SourceDriver::adopt`](crate::driver::SourceDriver::adopt).
-    async fn adopt(&self) -> Result<Takeover, CommandError> {
-        Err(self.log_name().refuse("adopt"))
-    }
-}
-
-impl LogName {
-    fn refuse(&self, command: &str) -> CommandError {
-        let Self { database, noun, .. } = self;
-        CommandError::Usage(format!(
-            "outboxd {command} does not support {database} {noun}; run `outboxd check` to see what the connector needs"
-        ))
-    }
+    async fn adopt(&self) -> Result<LogTakeover, CommandError>;
 }

@@ -1,20 +1,53 @@
-//! The status that any change log can report.
-
-use std::collections::BTreeMap;
+//! The status of any change log, from the facts that its database reports.
 
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::{ChangeDatabase, LogDetails};
-use crate::config::Settings;
-use crate::driver::CommandError;
+use super::ChangeDatabase;
 use crate::driver::status::{
-    Details, Field, Remark, SourceBacklog, Summary, causes_of, describe_reader,
+    Details, Field, GapStatus, PendingEvents, Remark, SourceBacklog, Summary, UnsentRows, causes_of,
 };
-use crate::model::finding::{Finding, Severity};
-use crate::model::quantity;
-use crate::relay::GapList;
 use crate::relay::changes::{ChangeStatus, count_unsent_rows};
+use crate::relay::{Failure, GapList, StoredGaps};
+
+/// What a database reports about its log, and about the connector's progress in it.
+pub(crate) struct LogReport {
+    pub(crate) state: ChangeStatus,
+    pub(crate) pending: PendingEvents,
+    pub(crate) fields: Vec<Field>,
+    /// The database's own keys of the JSON form.
+    pub(crate) json: Value,
+}
+
+impl LogReport {
+    /// Starts a report without fields. The source stops counting pending events at `max_count`.
+    pub(in crate::driver) fn new(state: ChangeStatus, max_count: u64, json: Value) -> Self {
+        Self {
+            pending: PendingEvents::new(state.pending, state.pending >= Some(max_count)),
+            state,
+            fields: Vec::new(),
+            json,
+        }
+    }
+
+    pub(in crate::driver) fn reader_field(&self) -> Field {
+        let reader = match self.state.is_claimed {
+            Some(true) => "an outboxd instance",
+            Some(false) => "none",
+            None => "unknown",
+        };
+        Field::new("read by", reader)
+    }
+
+    pub(in crate::driver) fn delivered_field(&self) -> Field {
+        let delivered = match &self.state.position {
+            Some(_) if self.state.is_snapshot_due => "an unfinished snapshot".to_owned(),
+            Some(position) => format!("up to {position}"),
+            None => "nothing yet".to_owned(),
+        };
+        Field::new("delivered", delivered)
+    }
+}
 
 /// Scripts depend on the JSON form: keys may be added but never renamed. Unknown values are null.
 #[derive(Serialize)]
@@ -23,138 +56,153 @@ struct LogStatus {
     active: Option<bool>,
     /// All events up to this position have been delivered.
     confirmed_position: Option<String>,
-    pending_events: Option<u64>,
-    /// Whether `pending_events` is only a lower bound.
-    pending_events_more: bool,
     /// Whether the rows in the tables are still to be sent.
     snapshot_pending: bool,
-    problems: Vec<String>,
+    problems: Vec<Remark>,
     #[serde(flatten)]
-    details: BTreeMap<&'static str, serde_json::Value>,
+    log: Value,
+    /// `None` if the store cannot be read.
+    #[serde(flatten)]
+    gaps: Option<GapStatus>,
 }
 
-pub(super) async fn summarize(config: &dyn ChangeDatabase) -> Result<Summary, CommandError> {
-    let state = ChangeStatus::read(config).await?;
-    to_summary(&state, config.log_details(state.position.as_ref()).await)
-}
+pub(super) async fn summarize(config: &dyn ChangeDatabase) -> Result<Summary, Failure> {
+    let report = config.read_status().await?;
+    let state = &report.state;
+    let mut causes = causes_of(&state.problems);
+    let mut is_healthy = causes.is_empty();
+    let mut unsent_rows = (state.is_snapshot_due && state.position.is_some()).then(|| None.into());
 
-/// Counts the rows of an unfinished snapshot or backfill. If an instance is sending them, only that
-/// knows how many are left.
-pub(super) async fn count_rows(summary: &mut Summary, gaps: &GapList, config: &dyn ChangeDatabase) {
-    let backlog = &mut summary.backlog;
-    let backfills = Vec::from_iter(gaps.open.iter().filter(|gap| gap.awaits_backfill()));
-    let backfills = match backlog.unsent_rows {
-        // The snapshot has their rows too.
-        Some(_) => None,
-        None if backfills.is_empty() => return,
-        None => Some(backfills.as_slice()),
+    let gaps = match StoredGaps::Changes(config).list().await {
+        Ok(list) => {
+            let gaps = GapStatus::new(&list, config.settings());
+            is_healthy &= gaps.open.is_empty();
+            causes.extend(list.causes(config.settings()));
+            unsent_rows = count_rows(config, state, &list).await;
+            Some(gaps)
+        }
+        // The status has the reason, such as a missing position table.
+        Err(_) if !is_healthy => None,
+        Err(error) => return Err(error),
     };
 
-    let count = match backlog.has_reader {
-        Some(true) => None,
-        _ => count_unsent_rows(config, backfills).await,
-    };
-    backlog.unsent_rows = Some(count.into());
-}
-
-/// Adds the stored gaps to a status, under the same keys as for the WAL.
-pub(super) fn add_gaps(summary: &mut Summary, gaps: &GapList, settings: &Settings) {
-    let open = gaps.views(settings);
-    let unverified = gaps.unverified_view(settings);
-    summary.is_healthy &= open.is_empty();
-    summary.causes.extend(gaps.causes(settings));
-    let remarks = open.iter().chain(&unverified).map(Remark::from);
-    summary.details.remarks.extend(remarks);
-
-    if let Some(fields) = summary.json.as_object_mut() {
-        fields.insert("gaps".to_owned(), json!(open));
-        fields.insert("unverified".to_owned(), json!(unverified));
-        fields.insert("gaps_stored".to_owned(), json!(gaps.is_stored));
-    }
-}
-
-fn to_summary(state: &ChangeStatus, log: LogDetails) -> Result<Summary, CommandError> {
     let status = LogStatus {
         active: state.is_claimed,
         confirmed_position: state.position.as_ref().map(ToString::to_string),
-        pending_events: state.pending,
-        pending_events_more: state.pending.is_some() && state.pending == log.max_count,
         snapshot_pending: state.is_snapshot_due,
-        problems: state.problems.iter().map(Finding::to_string).collect(),
-        details: log.json.into_iter().collect(),
+        problems: state.problems.iter().map(Remark::from).collect(),
+        log: report.json,
+        gaps,
     };
-    let reader = describe_reader(status.active);
-    let delivered = match &status.confirmed_position {
-        Some(_) if status.snapshot_pending => "an unfinished snapshot".to_owned(),
-        Some(position) => format!("up to {position}"),
-        None => "nothing yet".to_owned(),
-    };
-    let pending = match status.pending_events {
-        Some(count) if status.pending_events_more => format!("{count} events or more"),
-        Some(count) => quantity(count, "event", "events"),
-        None => "unknown".to_owned(),
-    };
-    let mut fields = vec![
-        Field::new("read by", reader),
-        Field::new("delivered", delivered),
-        Field::new("pending", pending),
-    ];
-    fields.extend(log.fields);
-    if status.snapshot_pending {
-        let snapshot = "pending: all rows in the outbox tables will be sent";
-        fields.push(Field::new("snapshot", snapshot));
-    }
-    let details = Details {
-        fields,
-        remarks: state.problems.iter().map(Remark::from).collect(),
-        ..Details::default()
+    Ok(Summary {
+        details: status.to_details(report.fields),
+        json: json!(status),
+        pending: report.pending,
+        causes,
+        blockers: Vec::new(),
+        backlog: SourceBacklog {
+            oldest: state.oldest,
+            has_reader: state.is_claimed,
+            is_in_snapshot: state.is_claimed == Some(true) && state.is_snapshot_due,
+            unsent_rows,
+        },
+        is_healthy,
+        upgrade: None,
+    })
+}
+
+/// Counts the rows of an unfinished snapshot or backfill. Returns `None` if there is neither.
+async fn count_rows(
+    config: &dyn ChangeDatabase,
+    state: &ChangeStatus,
+    gaps: &GapList,
+) -> Option<UnsentRows> {
+    let backfills = Vec::from_iter(gaps.open.iter().filter(|gap| gap.awaits_backfill()));
+    let backfills = if state.is_snapshot_due && state.position.is_some() {
+        // The snapshot has their rows too.
+        None
+    } else if backfills.is_empty() {
+        return None;
+    } else {
+        Some(backfills.as_slice())
     };
 
-    let is_healthy = state.problems.iter().all(|it| it.severity < Severity::Wait);
-    let backlog = SourceBacklog {
-        oldest: state.oldest,
-        has_reader: state.is_claimed,
-        is_in_snapshot: state.is_claimed == Some(true) && state.is_snapshot_due,
-        unsent_rows: (state.is_snapshot_due && state.position.is_some()).then(|| None.into()),
-    };
-    Summary::new(
-        &status,
-        details,
-        (is_healthy, causes_of(&state.problems)),
-        backlog,
-        None,
-    )
+    // If an instance is sending the rows, only that knows how many are left.
+    if state.is_claimed == Some(true) {
+        return Some(None.into());
+    }
+    Some(count_unsent_rows(config, backfills).await.into())
+}
+
+impl LogStatus {
+    fn to_details(&self, mut fields: Vec<Field>) -> Details {
+        if self.snapshot_pending {
+            let snapshot = "pending: all rows in the outbox tables will be sent";
+            fields.push(Field::new("snapshot", snapshot));
+        }
+
+        let mut remarks = self.problems.clone();
+        remarks.extend(self.gaps.iter().flat_map(GapStatus::remarks));
+        Details {
+            fields,
+            remarks,
+            ..Details::default()
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{OldestEvent, advice};
+    use crate::model::OldestEvent;
 
     #[test]
-    fn unknown_count_is_not_zero_and_errors_are_unhealthy() {
-        let state = ChangeStatus {
-            position: None,
-            pending: None,
-            oldest: OldestEvent::Unknown,
-            is_snapshot_due: false,
-            is_claimed: Some(false),
-            problems: vec![Finding::error(
-                "Changes were removed.",
-                advice("replay them"),
-            )],
+    fn unknown_count_is_not_zero_and_the_limit_is_a_lower_bound() {
+        for (pending, text) in [
+            (None, "unknown"),
+            (Some(9), "9 events"),
+            (Some(10), "10 events or more"),
+        ] {
+            let state = ChangeStatus {
+                position: None,
+                pending,
+                oldest: OldestEvent::Unknown,
+                is_snapshot_due: false,
+                is_claimed: Some(false),
+                problems: Vec::new(),
+            };
+            let report = LogReport::new(state, 10, json!({}));
+
+            assert_eq!(report.pending.to_string(), text);
+            assert_eq!(json!(report.pending)["pending_events"], json!(pending));
+        }
+    }
+
+    #[test]
+    fn keys_of_the_database_and_the_gaps_are_at_the_top_level() {
+        let status = LogStatus {
+            active: None,
+            confirmed_position: None,
+            snapshot_pending: false,
+            problems: Vec::new(),
+            log: json!({"retention_seconds": 60}),
+            gaps: Some(GapStatus {
+                open: Vec::new(),
+                unverified: None,
+                is_stored: true,
+            }),
         };
-        let summary = to_summary(&state, LogDetails::default()).unwrap();
-        assert!(!summary.is_healthy);
-        assert!(
-            summary
-                .details
-                .to_string()
-                .contains("pending         unknown")
-        );
-        assert_eq!(
-            summary.json.get("pending_events"),
-            Some(&serde_json::Value::Null)
-        );
+
+        let expected = json!({
+            "active": null,
+            "confirmed_position": null,
+            "snapshot_pending": false,
+            "problems": [],
+            "retention_seconds": 60,
+            "gaps": [],
+            "unverified": null,
+            "gaps_stored": true,
+        });
+        assert_eq!(json!(status), expected);
     }
 }

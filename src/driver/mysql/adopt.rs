@@ -7,17 +7,14 @@ use std::cmp::Ordering;
 
 use serde_json::{Value, json};
 
-use crate::config::{MySqlSettings, OffsetStore};
+use crate::config::MySqlSettings;
 use crate::driver::CommandError;
-use crate::driver::takeover::{
-    GUARANTEE_ENDS, Takeover, common_blockers, describe_duplicates, describe_offset, numbered_list,
-    set_offset_command, stop_instructions,
-};
+use crate::driver::changes::{LogTakeover, OffsetReturn};
+use crate::driver::takeover::{common_blockers, describe_duplicates, describe_offset};
 use crate::model::list_names;
 use crate::model::own_offset::is_own;
 use crate::relay::OffsetLookup;
 use crate::relay::changes::ChangeAdoption;
-use crate::relay::recovery_command::command;
 use crate::source::changes::LogOrder;
 use crate::source::mysql::binlog::foreign_readers::find_foreign_readers;
 use crate::source::mysql::binlog::position::BinlogPosition;
@@ -37,7 +34,7 @@ enum Continuation {
     FromStale,
 }
 
-pub(super) async fn adopt(config: &MySqlSettings) -> Result<Takeover, CommandError> {
+pub(super) async fn adopt(config: &MySqlSettings) -> Result<LogTakeover, CommandError> {
     let adoption = Box::pin(ChangeAdoption::assess(config, is_inside_transaction)).await?;
     let readers = Box::pin(find_foreign_readers(&config.binlog_source().options)).await;
     let readers = readers.map_err(CommandError::failed)?;
@@ -63,16 +60,36 @@ pub(super) async fn adopt(config: &MySqlSettings) -> Result<Takeover, CommandErr
             list_names(&readers)
         ));
     }
-    let steps = [
-        takeover_steps(config, continuation),
-        rollback_steps(config, stored),
-    ];
-    Ok(Takeover {
-        summary: format_summary(config, &adoption, continuation),
+
+    let offset = describe_offset(config, &adoption.offset, |offset| {
+        let writer = if is_own(offset) { ", from outboxd" } else { "" };
+        match BinlogPosition::from_offset(offset) {
+            Some(position) => format!("{position}{writer}"),
+            None => "invalid".to_owned(),
+        }
+    });
+    let position = match (&adoption.stored, &config.capture.position_table) {
+        (None, _) => "none".to_owned(),
+        _ if continuation == Continuation::FromDebezium => "Debezium's offset".to_owned(),
+        (Some(stored), Some(table)) => format!("{stored}, in {table}"),
+        (Some(stored), None) => format!("{stored}, in the offsets topic"),
+    };
+    Ok(LogTakeover {
+        location: config.binlog_source().options.location(),
+        offset,
+        position,
+        duplicates: predict_duplicates(config, &adoption, continuation),
         blockers,
         warning: "Never run both at the same time: events would be delivered twice, and with the same \
             database.server.id each disconnects the other.",
-        steps: steps.join("\n"),
+        preparation: describe_preparation(config, continuation),
+        offset_return: plan_offset_return(config, stored),
+        before_resuming: Some(
+            "If an outbox was created or altered while outboxd ran, Debezium's schema history is stale. Give its \
+             connector snapshot.mode=recovery and a new schema.history.internal.kafka.topic, and alter no outbox \
+             between outboxd's position and Debezium's start. Restore snapshot.mode afterwards.",
+        ),
+        restart_risk: Some("It fails if the server has purged that binlog file."),
     })
 }
 
@@ -119,23 +136,12 @@ fn describe_first_start(start: BinlogStart) -> Result<&'static str, String> {
     ))
 }
 
-/// Summarises both positions and the expected duplicates.
-fn format_summary(
+fn predict_duplicates(
     config: &MySqlSettings,
     adoption: &ChangeAdoption,
     continuation: Continuation,
 ) -> String {
-    let offset = describe_offset(config, &adoption.offset, |offset| {
-        let writer = if is_own(offset) { ", from outboxd" } else { "" };
-        BinlogPosition::from_offset(offset).map_or("invalid".into(), |it| format!("{it}{writer}"))
-    });
-    let position = match (&adoption.stored, &config.capture.position_table) {
-        (None, _) => "none".to_owned(),
-        _ if continuation == Continuation::FromDebezium => "Debezium's offset".to_owned(),
-        (Some(stored), Some(table)) => format!("{stored}, in {table}"),
-        (Some(stored), None) => format!("{stored}, in the offsets topic"),
-    };
-    let duplicates = match continuation {
+    match continuation {
         Continuation::FirstStart => {
             (describe_first_start(config.capture.start).unwrap_or("unknown")).to_owned()
         }
@@ -147,71 +153,38 @@ fn format_summary(
         Continuation::FromStale => {
             "all events between the two positions will be sent again, with the same ids".to_owned()
         }
+    }
+}
+
+fn describe_preparation(config: &MySqlSettings, continuation: Continuation) -> Option<String> {
+    if continuation != Continuation::FromStale {
+        return None;
+    }
+    Some(format!(
+        "To avoid the duplicates, delete outboxd's older position:\n\n    DELETE FROM {} WHERE connector = {} AND topic_prefix = {};\n",
+        quote_table(config.capture.position_table.as_ref()?),
+        literal(&config.name),
+        literal(&config.topic_prefix)
+    ))
+}
+
+fn plan_offset_return(config: &MySqlSettings, stored: Option<&BinlogPosition>) -> OffsetReturn {
+    if config.capture.position_table.is_none() {
+        return OffsetReturn::Shared;
+    }
+    let Some(stored) = stored else {
+        return OffsetReturn::NoPosition;
     };
-    format!(
-        "connector {}, {}\n\nDebezium's offset   {offset}\noutboxd's position  {position}\nduplicates          {duplicates}\ndelivery            {GUARANTEE_ENDS}\n",
-        config.name,
-        config.binlog_source().options.location()
-    )
-}
 
-fn takeover_steps(config: &MySqlSettings, continuation: Continuation) -> String {
-    let mut steps = vec![format!(
-        "Stop Debezium permanently, then rerun this command: the offset changes while Debezium runs.\n\n{}\n",
-        stop_instructions(config)
-    )];
-    if let (Continuation::FromStale, Some(table)) = (continuation, &config.capture.position_table) {
-        steps.push(format!(
-            "To avoid the duplicates, delete outboxd's older position:\n\n    DELETE FROM {} WHERE connector = {} AND topic_prefix = {};\n",
-            quote_table(table),
-            literal(&config.name),
-            literal(&config.topic_prefix)
-        ));
+    let mut offset = stored.to_offset();
+    if let Some(fields) = offset.as_object_mut() {
+        fields.retain(|name, _| !name.starts_with("outboxd_"));
     }
-    steps.push(command(config, "check", ""));
-    steps.push(command(config, "run", ""));
-    numbered_list("To take over", &steps)
-}
-
-fn rollback_steps(config: &MySqlSettings, stored: Option<&BinlogPosition>) -> String {
-    let name = &config.name;
-    let mut steps = vec!["Stop outboxd with SIGTERM so that it saves its position.".to_owned()];
-    let uses_topic = matches!(config.offsets, OffsetStore::Topic(_));
-    if uses_topic && config.capture.position_table.is_some() {
-        let adopt = command(config, "adopt", "");
-        steps.push(format!("Run {adopt} again to get the final position."));
-        steps.push(match stored {
-            None => "Set Debezium's offset to outboxd's final position.".to_owned(),
-            Some(stored) => {
-                let mut offset = stored.to_offset();
-                if let Some(fields) = offset.as_object_mut() {
-                    fields.retain(|name, _| !name.starts_with("outboxd_"));
-                }
-                format!(
-                    "Set Debezium's offset to outboxd's position (now {stored}):\n\n{}\n",
-                    set_offset_command(name, &json!({"server": config.topic_prefix}), &offset)
-                )
-            }
-        });
+    OffsetReturn::Copy {
+        position: stored.to_string(),
+        partition: json!({"server": config.topic_prefix}),
+        offset,
     }
-    if uses_topic {
-        steps.push(
-            "If an outbox was created or altered while outboxd ran, Debezium's schema history is stale. Give its \
-             connector snapshot.mode=recovery and a new schema.history.internal.kafka.topic, and alter no outbox \
-             between outboxd's position and Debezium's start. Restore snapshot.mode afterwards."
-                .to_owned(),
-        );
-        steps.push(format!(
-            "curl -X PUT http://CONNECT:8083/connectors/{name}/resume"
-        ));
-    } else {
-        steps.push(
-            "Start Debezium. It resumes from its old offset, so events delivered by outboxd will be sent again, \
-             with the same ids. It fails if the server has purged that binlog file."
-                .to_owned(),
-        );
-    }
-    numbered_list("To roll back", &steps)
 }
 
 #[cfg(test)]

@@ -5,28 +5,33 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::config::MySqlSettings;
-use crate::driver::changes::LogDetails;
+use crate::driver::changes::LogReport;
 use crate::driver::status::Field;
 use crate::model::{format_age, format_size};
-use crate::source::changes::SourcePosition;
+use crate::relay::Failure;
+use crate::relay::changes::ChangeStatus;
 use crate::source::mysql::binlog::headroom::Headroom;
 use crate::source::mysql::binlog::position::BinlogPosition;
 use crate::source::mysql::binlog::source::BinlogSource;
 
-pub(super) async fn describe_binlog(
-    config: &MySqlSettings,
-    stored: Option<&SourcePosition>,
-) -> LogDetails {
-    let stored = stored.and_then(|it| it.get::<BinlogPosition>().ok());
+pub(super) async fn read(config: &MySqlSettings) -> Result<LogReport, Failure> {
+    let state = ChangeStatus::read(config).await?;
+    let stored = state.position.as_ref();
+    let stored = stored.and_then(|position| position.get::<BinlogPosition>().ok());
     let headroom = Headroom::read(&config.binlog_source(), stored).await;
-    LogDetails {
-        fields: match &headroom {
-            Ok(headroom) => to_fields(headroom),
-            Err(error) => vec![Field::new("binlog", format!("unknown: {error}"))],
-        },
-        json: vec![("binlog", json!(headroom.ok()))],
-        max_count: Some(BinlogSource::MAX_COUNT),
-    }
+
+    let json = json!({"binlog": headroom.as_ref().ok()});
+    let mut report = LogReport::new(state, BinlogSource::MAX_COUNT, json);
+    report.fields = vec![
+        report.reader_field(),
+        report.delivered_field(),
+        report.pending.to_field(),
+    ];
+    report.fields.extend(match &headroom {
+        Ok(headroom) => to_fields(headroom),
+        Err(error) => vec![Field::new("binlog", format!("unknown: {error}"))],
+    });
+    Ok(report)
 }
 
 fn to_fields(headroom: &Headroom) -> Vec<Field> {

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use serde_json::json;
 
 use crate::config::{Instances, PollConfig, Polling};
 use crate::driver::CommandError;
 use crate::driver::status::{
-    Details, Field, Remark, SourceBacklog, Summary, TableFields, UpgradeCheck, causes_of,
+    Details, Field, PendingEvents, Remark, SourceBacklog, Summary, TableFields, UpgradeCheck,
+    causes_of,
 };
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, OldestEvent, Problem};
@@ -23,9 +25,6 @@ use crate::source::poll::{Backlog, Instance, OpenTransaction, TableMapping};
 /// Status of all polled tables. Scripts depend on the JSON form: keys are never renamed.
 #[derive(Debug, Serialize)]
 struct PolledStatus {
-    /// The sum over the tables, under the name that every source uses.
-    pending_events: Option<u64>,
-    pending_events_more: bool,
     tables: Vec<TableStatus>,
     /// Problems that prevent or delay delivery.
     problems: Vec<Remark>,
@@ -83,21 +82,24 @@ pub(super) async fn summarize(config: PollConfig<'_>) -> Result<Summary, Command
             .to_owned(),
         is_safe: true,
     };
-    let verdict = (status.problems.is_empty(), status.causes.clone());
-    let mut summary = Summary::new(
-        &status,
-        status.to_details(),
-        verdict,
-        status.backlog(),
-        Some(upgrade),
-    )?;
 
-    summary.blockers = BlockerView::list(&status.dead_rows);
-    summary
-        .blockers
-        .iter_mut()
-        .for_each(|blocker| blocker.since = None);
-    Ok(summary)
+    let mut blockers = BlockerView::list(&status.dead_rows);
+    for blocker in &mut blockers {
+        blocker.since = None;
+    }
+
+    let count = status.tables.iter().map(|table| table.pending_rows).sum();
+    let is_lower_bound = status.tables.iter().any(|table| table.pending_rows_more);
+    Ok(Summary {
+        details: status.to_details(),
+        json: json!(status),
+        pending: PendingEvents::new(count, is_lower_bound),
+        blockers,
+        backlog: status.backlog(),
+        is_healthy: status.problems.is_empty(),
+        upgrade: Some(upgrade),
+        causes: status.causes,
+    })
 }
 
 async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, Failure> {
@@ -111,8 +113,6 @@ async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, Failure> {
         .chain(peers.iter().flatten())
         .filter(is_blocking);
     let mut status = PolledStatus {
-        pending_events: None,
-        pending_events_more: false,
         dead_rows: Vec::new(),
         causes: causes_of(problems.clone()),
         problems: problems.map(Remark::from).collect(),
@@ -127,7 +127,6 @@ async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, Failure> {
     for table in &outboxes.tables {
         status.add_table(&*outboxes.session, table, config).await?;
     }
-    status.pending_events = status.tables.iter().map(|table| table.pending_rows).sum();
     Ok(status)
 }
 
@@ -303,7 +302,6 @@ impl PolledStatus {
         self.causes
             .extend(warnings.iter().filter_map(|warning| warning.cause));
         self.warnings.extend(warnings.iter().map(Remark::from));
-        self.pending_events_more |= status.pending_rows_more;
         self.tables.push(status);
         Ok(())
     }

@@ -4,12 +4,15 @@ mod text;
 mod unsent_rows;
 
 use serde::Serialize;
+use serde_json::json;
 
 use crate::config::PostgresSettings;
-use crate::driver::status::{Remark, SourceBacklog, Summary, UpgradeCheck, causes_of};
+use crate::driver::status::{
+    GapStatus, PendingEvents, Remark, SourceBacklog, Summary, UpgradeCheck, causes_of,
+};
 use crate::driver::{CommandError, Output};
 use crate::model::finding::{Finding, Severity};
-use crate::model::{Cause, GapView, OldestEvent, Operations, SlotView};
+use crate::model::{Cause, OldestEvent, Operations, SlotView};
 use crate::relay::wal::findings::check_omitted_operations;
 use crate::relay::wal::{Outcome, Survey, check_standby_lag};
 use crate::relay::{
@@ -30,18 +33,21 @@ pub(super) async fn summarize(
     let has_position = status.exists
         || status.backlog.is_in_snapshot
         || status.causes.contains(&Cause::TableAwaited);
-    let is_healthy = status.problems.is_empty() && has_position && status.gaps.is_empty();
+    let is_healthy = status.problems.is_empty() && has_position && status.gaps.open.is_empty();
     let upgrade = UpgradeCheck {
         text: status.format_upgrade(&config.source),
         is_safe: status.ready_for_upgrade,
     };
-    Summary::new(
-        &status,
-        status.to_details(),
-        (is_healthy, status.causes.clone()),
-        status.backlog,
-        Some(upgrade),
-    )
+    Ok(Summary {
+        details: status.to_details(),
+        json: json!(status),
+        pending: status.pending,
+        causes: status.causes,
+        blockers: Vec::new(),
+        backlog: status.backlog,
+        is_healthy,
+        upgrade: Some(upgrade),
+    })
 }
 
 /// Returns the state of the configured slot, or of the slot that retains WAL in its place.
@@ -153,12 +159,6 @@ struct SlotStatus {
     safe_wal_bytes: Option<i64>,
     /// The limit as displayed by the server; -1 means unlimited.
     max_slot_wal_keep_size: Option<String>,
-    /// Number of pending events; null if it cannot be determined.
-    pending_events: Option<u64>,
-    /// Whether `pending_events` is only a lower bound.
-    pending_events_more: bool,
-    /// The reason that `pending_events` is null.
-    pending_events_unknown: Option<String>,
     ready_for_upgrade: bool,
     /// `server_version_num`.
     server_version: i32,
@@ -167,14 +167,12 @@ struct SlotStatus {
     /// What could not be checked. It does not affect the exit code.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<Remark>,
-    /// The open gaps that are stored.
-    gaps: Vec<GapView>,
+    #[serde(flatten)]
+    gaps: GapStatus,
     /// The periods that the next start will audit. Unless routine, they are also in `problems`.
     expected_gaps: Vec<ExpectedGap>,
-    /// The period that was left to a manual audit, if any. It does not affect the exit code.
-    unverified: Option<GapView>,
-    /// Whether the role can store gaps.
-    gaps_stored: bool,
+    #[serde(skip)]
+    pending: PendingEvents,
     #[serde(skip)]
     is_store_unavailable: bool,
     #[serde(skip)]
@@ -212,15 +210,14 @@ impl SlotStatus {
         let slot = slot.unwrap_or(&empty_slot);
         let holder = slot.holder.as_ref();
         let nothing_pending = pending == Pending::Rows(0);
-        let (pending_events, pending_events_more, pending_events_unknown) = match pending {
-            Pending::Rows(rows) => (Some(rows), false, None),
-            Pending::AtLeast(rows) => (Some(rows), true, None),
-            Pending::Unknown(reason) => (None, false, Some(reason)),
+        let pending = match pending {
+            Pending::Rows(rows) => PendingEvents::new(Some(rows), false),
+            Pending::AtLeast(rows) => PendingEvents::new(Some(rows), true),
+            Pending::Unknown(reason) => PendingEvents::unknown(reason),
         };
         let is_slot_lost = survey.situation.awaits_resumption();
         let gap_list = GapList::from_state(config, state).with_lost_slot(is_slot_lost);
-        let gaps = gap_list.views(config);
-        let unverified = gap_list.unverified_view(config);
+        let gaps = GapStatus::new(&gap_list, config);
         let mut causes = causes_of(&problems);
         causes.extend(gap_list.causes(config));
         causes.extend(
@@ -254,12 +251,10 @@ impl SlotStatus {
                 .server
                 .setting("max_slot_wal_keep_size")
                 .map(str::to_owned),
-            pending_events,
-            pending_events_more,
-            pending_events_unknown,
+            pending,
             ready_for_upgrade: exists
                 && problems.is_empty()
-                && gaps.is_empty()
+                && gaps.open.is_empty()
                 && !slot.active
                 && !survey.situation.owes_snapshot()
                 && nothing_pending,
@@ -268,9 +263,7 @@ impl SlotStatus {
             gaps,
             warnings: Vec::new(),
             expected_gaps: Vec::new(),
-            unverified,
             causes,
-            gaps_stored: gap_list.is_stored,
             is_store_unavailable: state.is_unavailable(),
             wanted_operations: config.source.wanted_operations(&facts.stream.tables),
             upgrade_note: state.stored.upgrade_note(&config.source.slot),

@@ -19,21 +19,21 @@ use crate::source::changes::{ChangeSession, ChangeSource, EarlierRows, LogGap, S
 use crate::source::table::Table;
 
 /// The result of the checks that precede every use of a session.
-pub(in crate::relay) struct ChangePreflight<'c> {
+pub(crate) struct ChangePreflight<'c> {
     pub(in crate::relay) planner: ChangePlanner<'c>,
     pub(super) tables: Vec<Table>,
     /// Whether the server keeps no log at all.
-    pub(in crate::relay) is_disabled: bool,
+    pub(crate) is_disabled: bool,
     /// See [`Inspection::bypass`](crate::source::changes::Inspection::bypass).
     pub(super) bypass: Option<String>,
-    pub(in crate::relay) findings: Vec<Finding>,
+    pub(crate) findings: Vec<Finding>,
     /// The errors that only `run` would have, because they concern what a first start sends.
     pub(super) guesses: Vec<Finding>,
     /// The position up to which everything is delivered, or `None` before the first start.
-    pub(in crate::relay) stored: Option<SourcePosition>,
+    pub(crate) stored: Option<SourcePosition>,
     /// The position after which the connector starts or resumes, if the log has one. A snapshot can
     /// be due there.
-    pub(in crate::relay) start: Option<SourcePosition>,
+    pub(crate) start: Option<SourcePosition>,
     /// The gap after the stored position.
     pub(in crate::relay) gap: Option<LogGap>,
 }
@@ -50,7 +50,7 @@ impl<'c> ChangePreflight<'c> {
     }
 
     /// Runs the checks for a command, without changing anything. A gap is among the findings.
-    pub(in crate::relay) async fn run(
+    pub(crate) async fn run(
         settings: &'c Settings,
         source: &dyn ChangeSource,
         session: &mut dyn ChangeSession,

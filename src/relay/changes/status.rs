@@ -42,7 +42,7 @@ impl ChangeStatus {
     }
 
     /// Completes the result of a session's checks, without changing anything.
-    pub(in crate::relay) async fn of_session(
+    pub(crate) async fn of_session(
         session: &mut dyn ChangeSession,
         mut preflight: ChangePreflight<'_>,
     ) -> Result<Self, Failure> {

@@ -74,7 +74,7 @@ const ALLOWED_IMPORTS: [(&str, &[&str]); 21] = [
 
 /// The layers of `relay`, highest first. A submodule may import only from lower layers.
 const RELAY_LAYERS: [&[&str]; 11] = [
-    &["run", "findings", "planned", "change_tables", "row_skip"],
+    &["run", "findings", "planned", "row_skip"],
     &["cleanup", "gaps::resolve", "sampler", "skip_records"],
     &["audit"],
     &["replay"],

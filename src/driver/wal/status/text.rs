@@ -4,7 +4,7 @@ use super::SlotStatus;
 use crate::driver::status::{Details, Field, Remark};
 use crate::driver::wal::upgrade;
 use crate::model::finding::Severity;
-use crate::model::{Cause, format_size, quantity};
+use crate::model::{Cause, format_size};
 use crate::relay::ExpectedGap;
 use crate::source::postgres::SourceOptions;
 
@@ -58,7 +58,7 @@ impl SlotStatus {
             Field::new("read by", self.format_reader()),
             Field::new("confirmed", confirmed),
             Field::new("unread WAL", format_bytes(self.unread_bytes)),
-            Field::new("pending", self.format_pending()),
+            self.pending.to_field(),
             Field::new("retained WAL", self.format_retained()),
             Field::new("wal_status", wal_status),
         ]
@@ -74,7 +74,7 @@ impl SlotStatus {
                 !matches!(remark, Remark::Finding(finding) if finding.cause == Some(Cause::GapOpen))
             });
         }
-        remarks.extend(self.gaps.iter().chain(&self.unverified).map(Remark::from));
+        remarks.extend(self.gaps.remarks());
 
         let periods = self.expected_gaps.iter().filter(|gap| gap.is_routine());
         remarks.extend(periods.map(|gap| Remark::Finding(gap.finding())));
@@ -101,22 +101,11 @@ impl SlotStatus {
 
     fn format_gap_count(&self) -> String {
         let expected = self.expected_gaps.iter().filter(|gap| gap.is_gap()).count();
-        match (self.gaps.len(), self.gaps_stored) {
+        match (self.gaps.open.len(), self.gaps.is_stored) {
             (count, true) if expected > 0 => format!("{count}, and {expected} at the next start"),
             (count, true) => count.to_string(),
             (_, false) if self.is_store_unavailable => "unknown".to_owned(),
             (_, false) => "unknown: gaps are not stored (see outboxd check)".to_owned(),
-        }
-    }
-
-    fn format_pending(&self) -> String {
-        match (self.pending_events, &self.pending_events_unknown) {
-            (Some(events), _) if self.pending_events_more => {
-                format!("{} or more", quantity(events, "event", "events"))
-            }
-            (Some(events), _) => quantity(events, "event", "events"),
-            (None, Some(reason)) => format!("unknown: {reason}"),
-            (None, None) => "unknown".to_owned(),
         }
     }
 
@@ -156,7 +145,7 @@ impl SlotStatus {
         }
         let reason = if !self.exists {
             "the slot does not exist".to_owned()
-        } else if !self.gaps.is_empty() {
+        } else if !self.gaps.open.is_empty() {
             "a gap is open, and cannot be audited precisely in a new cluster".to_owned()
         } else if !self.expected_gaps.iter().all(ExpectedGap::is_routine) {
             "events may be missing; start outboxd, and let it audit them".to_owned()
@@ -169,7 +158,7 @@ impl SlotStatus {
         } else {
             format!(
                 "pending: {}; start outboxd and let it catch up",
-                self.format_pending()
+                self.pending
             )
         };
         format!("\nNot safe to upgrade: {reason}.")

@@ -1,19 +1,10 @@
-//! SQL Server's change tables as a connector's source, and the commands that report on them in the
-//! server's own terms.
-//!
-//! Delivery and the other commands are in `changes`, which serves every change log.
-
-mod adopt;
-mod status;
+//! SQL Server's change tables as a connector's source.
 
 use std::sync::Arc;
 
-pub(crate) use adopt::ChangesAdoption;
-pub(crate) use status::ChangeTableStatus;
-
-use super::changes::{ChangeConfig, ChangePreflight};
-use super::error::Failure;
 use crate::config::{FirstChange, Settings, SqlServerSettings};
+use crate::relay::Failure;
+use crate::relay::changes::{ChangeConfig, ChangePreflight};
 use crate::source::changes::ChangeSource;
 use crate::source::sqlserver::{ChangeTableSession, ChangeTableSource};
 
@@ -43,7 +34,7 @@ impl SqlServerSettings {
 }
 
 /// Connects and runs the checks, without changing anything.
-async fn inspect(
+pub(super) async fn inspect(
     config: &SqlServerSettings,
 ) -> Result<(ChangeTableSession, ChangePreflight<'_>), Failure> {
     let source = config.change_tables();
