@@ -49,10 +49,10 @@ pub use delivery::ack;
 pub(crate) use delivery::exactly_once::Guarantee;
 pub use error::EventError;
 pub(crate) use error::{Failure, PreflightError, RunFailure};
-pub(crate) use event::OwnedRecord;
 pub(crate) use event::RecordDecoder;
 pub(crate) use event::ids::decode_id;
 pub(crate) use event::{FollowQueue, FollowUpdate};
+pub(crate) use event::{OwnedRecord, PeekVisitor};
 pub(crate) use gaps::ledger::Gap;
 pub(crate) use gaps::resolve::{
     AuditAttempt, ExpectedGap, GapForecast, GapList, StoredGaps, judge_older_rows,

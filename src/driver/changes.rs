@@ -16,7 +16,7 @@ pub(super) use status::LogReport;
 
 use super::command::{CommandError, Output};
 use super::dead_rows::DeadRows;
-use super::interface::{PeekVisitor, SkipTarget, SourceDriver, Wording};
+use super::interface::{SkipTarget, SourceDriver, Wording};
 use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
 use super::takeover::Predecessor;
@@ -26,8 +26,8 @@ use crate::model::finding::Finding;
 use crate::ops::ConnectorStatus;
 use crate::relay::findings::TopicSample;
 use crate::relay::{
-    self, Failure, FollowQueue, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
-    StoredGaps, changes,
+    self, Failure, FollowQueue, PeekVisitor, ProcessMode, RunContext, RunFailure, Stop,
+    StoredEvents, StoredGaps, changes,
 };
 
 pub(super) struct ChangeDriver<'c>(pub(super) &'c dyn ChangeDatabase);
@@ -98,10 +98,7 @@ impl SourceDriver for ChangeDriver<'_> {
     }
 
     async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure> {
-        changes::peek_pending_changes(self.0, &mut |record, commit| {
-            visit(&record, commit.map(|it| it as &dyn std::fmt::Display))
-        })
-        .await
+        changes::peek_pending_changes(self.0, visit).await
     }
 
     async fn log_in(&self) -> Result<Option<SlotView>, Finding> {

@@ -1,8 +1,6 @@
 //! The trait that every source implements for the commands, and the types that it uses.
 
 use std::convert::Infallible;
-use std::fmt::Display;
-use std::ops::ControlFlow;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -19,7 +17,7 @@ use crate::model::{SlotName, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::findings::{self, GuaranteeReport, TopicSample};
 use crate::relay::{
-    Failure, FollowQueue, Guarantee, LogHistory, OwnedRecord, ProcessMode, RunContext, RunFailure,
+    Failure, FollowQueue, Guarantee, LogHistory, PeekVisitor, ProcessMode, RunContext, RunFailure,
     Stop, StoredEvents, StoredGaps,
 };
 
@@ -134,10 +132,6 @@ pub(crate) struct Wording {
     pub(crate) status_heading: &'static str,
     pub(crate) nothing_pending: String,
 }
-
-/// A callback for a record, or the reason that its event cannot be sent, and its log position.
-pub(crate) type PeekVisitor<'v> =
-    dyn FnMut(&Result<OwnedRecord, String>, Option<&dyn Display>) -> ControlFlow<()> + 'v;
 
 /// The events that `outboxd skip` names. The source validates and parses them.
 pub(crate) struct SkipTarget {

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 
 use super::command::{CommandError, Output};
 use super::dead_rows::DeadRows;
-use super::interface::{PeekVisitor, SkipTarget, SourceDriver, Wording};
+use super::interface::{SkipTarget, SourceDriver, Wording};
 use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
 use super::takeover::Predecessor;
@@ -26,8 +26,8 @@ use crate::relay::changes::{
 };
 use crate::relay::findings::{TopicSample, check_with_sink};
 use crate::relay::{
-    self, Failure, FollowQueue, Guarantee, PolledOutboxes, ProcessMode, RunContext, RunFailure,
-    Stop, StoredEvents,
+    self, Failure, FollowQueue, Guarantee, PeekVisitor, PolledOutboxes, ProcessMode, RunContext,
+    RunFailure, Stop, StoredEvents,
 };
 
 /// The time for which `adopt` searches a table for stranded rows. Its verdict needs all of them.
@@ -179,7 +179,7 @@ impl SourceDriver for PolledDriver<'_> {
     }
 
     async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure> {
-        relay::peek_pending_rows(self.config, &mut |record| visit(&record, None)).await
+        relay::peek_pending_rows(self.config, &mut |record| visit(record, None)).await
     }
 
     fn runbook_variables(&self) -> Vec<(&'static str, String)> {

@@ -16,7 +16,7 @@ use async_trait::async_trait;
 
 use super::command::{CommandError, Output};
 use super::dead_rows::DeadRows;
-use super::interface::{PeekVisitor, SkipTarget, SourceDriver, Wording};
+use super::interface::{SkipTarget, SourceDriver, Wording};
 use super::postgres;
 use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
@@ -28,8 +28,8 @@ use crate::model::{SlotName, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::findings::TopicSample;
 use crate::relay::{
-    self, Failure, FollowQueue, Guarantee, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
-    StoredGaps,
+    self, Failure, FollowQueue, Guarantee, PeekVisitor, ProcessMode, RunContext, RunFailure, Stop,
+    StoredEvents, StoredGaps,
 };
 
 pub(super) struct WalDriver<'c>(pub(super) &'c PostgresSettings);
@@ -80,13 +80,7 @@ impl SourceDriver for WalDriver<'_> {
     }
 
     async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure> {
-        relay::wal::peek_pending(self.0, &mut |record, lsn| {
-            visit(
-                record,
-                lsn.as_ref().map(|lsn| lsn as &dyn std::fmt::Display),
-            )
-        })
-        .await
+        relay::wal::peek_pending(self.0, visit).await
     }
 
     fn runbook_variables(&self) -> Vec<(&'static str, String)> {

@@ -31,7 +31,7 @@ pub(crate) use change_reader::{ChangeReader, ChangeRecord};
 pub(crate) use decoder::{RecordComparison, RecordDecoder, ValueForm};
 pub(crate) use follower::{FollowQueue, FollowUpdate};
 pub(super) use hold::{HeldChange, Release, TransactionHold};
-pub(crate) use preview::OwnedRecord;
+pub(crate) use preview::{OwnedRecord, PeekVisitor};
 pub(super) use sender::EventSender;
 
 use crate::model::RelationId;

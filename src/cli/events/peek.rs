@@ -4,7 +4,6 @@ mod follow;
 mod format;
 mod writer;
 
-use std::fmt::Display;
 use std::num::NonZeroUsize;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
@@ -19,7 +18,6 @@ use crate::cli::config_args::ConfigArgs;
 use crate::cli::{Exit, print_data, print_error, run_command};
 use crate::config::{Connector, parse_duration};
 use crate::driver::{self, CommandError};
-use crate::relay::OwnedRecord;
 
 /// The number of pending events that are shown without `-n`.
 const DEFAULT_LIMIT: usize = 20;
@@ -75,9 +73,9 @@ impl PeekArgs {
         let limit = self.limit.map_or(DEFAULT_LIMIT, NonZeroUsize::get);
 
         let mut number = 0;
-        let mut on_record = |record: &Result<OwnedRecord, String>, lsn: Option<&dyn Display>| {
+        let mut on_record = |record, position| {
             number += 1;
-            print_data(&format.apply(number, record, lsn.map(|lsn| lsn.to_string())));
+            print_data(&format.apply(number, &record, position));
             if number == limit {
                 ControlFlow::Break(())
             } else {

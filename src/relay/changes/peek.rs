@@ -8,12 +8,9 @@ use super::scan::{ScanEntry, scan, scan_snapshot};
 use super::snapshot::SnapshotTables;
 use crate::relay::changes::ChangeConfig;
 use crate::relay::error::{EventLocation, Failure};
-use crate::relay::event::OwnedRecord;
+use crate::relay::event::{OwnedRecord, PeekVisitor};
 use crate::source::changes::SourcePosition;
 use crate::translate::{Event, EventTranslator, Position};
-
-type Visitor<'v> =
-    dyn FnMut(Result<OwnedRecord, String>, Option<&SourcePosition>) -> ControlFlow<()> + 'v;
 
 /// Invokes the callback for each pending event, with its record (or the reason it cannot be sent)
 /// and its transaction's position, until the callback returns `Break`. The rows of a snapshot that
@@ -23,7 +20,7 @@ type Visitor<'v> =
 /// Fails if the log cannot be read, and where delivery would stop at an obstacle.
 pub(crate) async fn peek_pending_changes(
     config: &dyn ChangeConfig,
-    visit: &mut Visitor<'_>,
+    visit: &mut PeekVisitor<'_>,
 ) -> Result<(), Failure> {
     let (mut session, mut preflight) = ChangePreflight::connect(config).await?;
     ensure_readable(&preflight.findings)?;
@@ -33,7 +30,9 @@ pub(crate) async fn peek_pending_changes(
      -> Result<_, Failure> {
         let location = commit.map_or(EventLocation::Snapshot, |_| EventLocation::ChangeTable);
         let record = OwnedRecord::from_event(translator, event, Position::outside_wal(), location)?;
-        Ok(record.map_or(ControlFlow::Continue(()), |it| visit(it, commit)))
+        Ok(record.map_or(ControlFlow::Continue(()), |record| {
+            visit(record, commit.map(ToString::to_string))
+        }))
     };
     let (after, is_snapshot_due) = (preflight.log_start(), preflight.is_snapshot_due());
     let (source, planner) = (config.change_source(), &mut preflight.planner);

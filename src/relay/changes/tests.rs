@@ -24,7 +24,7 @@ use crate::relay::delivery::testing::{ManualSink, TestRun, wait_for};
 use crate::relay::error::{Failure, RunFailure};
 use crate::relay::event::OwnedRecord;
 use crate::relay::supervisor::{ProcessMode, RunContext, supervise};
-use crate::source::changes::{ChangeSource, SourcePosition};
+use crate::source::changes::ChangeSource;
 use crate::source::memory::changes::{MemoryLog, MemoryLogState, Offset, position, side_record};
 use crate::source::memory::table;
 
@@ -241,7 +241,7 @@ async fn inspection_commands_see_the_pending_events_and_store_nothing() {
     let connector = TestConnector::new(&[&["a"], &["b", "c"]]);
     connector.change(|log| log.stored = Some(1));
     let mut peeked = Vec::new();
-    let mut visit = |record: Result<OwnedRecord, String>, commit: Option<&SourcePosition>| {
+    let mut visit = |record: Result<OwnedRecord, String>, commit: Option<String>| {
         let payload = String::from_utf8(record.unwrap().value.unwrap()).unwrap();
         peeked.push(format!("{payload} at {}", commit.unwrap()));
         ControlFlow::Continue(())

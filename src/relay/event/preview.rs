@@ -1,11 +1,18 @@
 //! Record previews, for commands that show an event instead of sending it.
 
+use std::ops::ControlFlow;
+
 use super::unsent;
 use crate::model::{Header, Properties, Record, SchemaSelection};
 use crate::registry::{Access, RegistryClient};
 use crate::relay::error::{EventLocation, Failure};
 use crate::translate::avro::{AvroSerializers, UnresolvedSchema};
 use crate::translate::{Event, EventTranslator, Position, TranslationFailure};
+
+/// A callback for a pending event's record, or the reason that it cannot be sent, and the position of
+/// its transaction. A row that is read from its table has no position.
+pub(crate) type PeekVisitor<'v> =
+    dyn FnMut(Result<OwnedRecord, String>, Option<String>) -> ControlFlow<()> + 'v;
 
 /// A record that would be sent.
 #[derive(Clone, PartialEq, Eq)]

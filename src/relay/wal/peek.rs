@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use self::changes::StreamDecoder;
-use self::existing_rows::{PeekVisitor, peek_rows};
+use self::existing_rows::peek_rows;
 use super::due_start::DueStart;
 use super::relations::SessionCatalog;
 use super::survey::Survey;
@@ -21,7 +21,7 @@ use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{ConfirmedLsn, Lsn};
 use crate::relay::error::{Failure, PreflightError};
-use crate::relay::event::OwnedRecord;
+use crate::relay::event::{OwnedRecord, PeekVisitor};
 use crate::relay::gaps::wal::WalStore;
 use crate::source::postgres::walmsg::{self, WalMessage};
 use crate::source::postgres::{
@@ -61,12 +61,15 @@ pub(crate) async fn peek_pending(
     visit: &mut PeekVisitor<'_>,
 ) -> Result<(), Failure> {
     let Some((start, stream)) = Box::pin(find_due_start(config)).await? else {
-        return peek(config, &mut |event| visit(&event.record, Some(event.lsn))).await;
+        return peek(config, &mut |event| {
+            visit(event.record, Some(event.lsn.to_string()))
+        })
+        .await;
     };
 
     let mut has_rows = false;
     if let Some(snapshot) = start.snapshot {
-        let mut visit_row = |record: &Result<OwnedRecord, String>, lsn| {
+        let mut visit_row = |record, lsn| {
             has_rows = true;
             visit(record, lsn)
         };
@@ -77,7 +80,12 @@ pub(crate) async fn peek_pending(
     }
 
     match &start.holding {
-        Some(holding) => peek(holding, &mut |event| visit(&event.record, Some(event.lsn))).await,
+        Some(holding) => {
+            peek(holding, &mut |event| {
+                visit(event.record, Some(event.lsn.to_string()))
+            })
+            .await
+        }
         None if has_rows => Ok(()),
         None => Err(missing_slot_error(&config.source)),
     }

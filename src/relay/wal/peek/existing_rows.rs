@@ -4,9 +4,9 @@ use std::ops::ControlFlow;
 
 use crate::clock;
 use crate::config::PostgresSettings;
-use crate::model::{Begin, Lsn};
+use crate::model::Begin;
 use crate::relay::error::{EventLocation, Failure};
-use crate::relay::event::{OwnedRecord, event_from_row, translation};
+use crate::relay::event::{OwnedRecord, PeekVisitor, event_from_row, translation};
 use crate::relay::wal::debt::{select_rows, sort_outboxes};
 use crate::relay::wal::due_start::DueSnapshot;
 use crate::relay::wal::stored_rows::{OutboxRows, SpaceLimit, order_rows};
@@ -18,10 +18,6 @@ use crate::translate::{EventTranslator, Position, SnapshotMarker};
 /// others, and they are usually all that is wanted.
 const FIRST_RANGE: usize = 100;
 const RANGE_GROWTH: usize = 20;
-
-/// Receives a record or the reason that it cannot be sent, and the commit position of a streamed event.
-pub(crate) type PeekVisitor<'v> =
-    dyn FnMut(&Result<OwnedRecord, String>, Option<Lsn>) -> ControlFlow<()> + 'v;
 
 /// Visits the snapshot's events in their order, until the visitor returns `Break`.
 pub(super) async fn peek_rows(
@@ -117,7 +113,7 @@ impl RowPreview {
                 visited += 1;
                 self.position.sequence += 1;
 
-                if record.is_some_and(|record| visit(&record, None).is_break()) {
+                if record.is_some_and(|record| visit(record, None).is_break()) {
                     return Ok(ControlFlow::Break(()));
                 }
             }
