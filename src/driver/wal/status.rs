@@ -1,5 +1,6 @@
 //! Status of a PostgreSQL replication slot.
 
+mod expiry;
 mod text;
 mod unsent_rows;
 
@@ -21,6 +22,7 @@ use crate::relay::{
 use crate::source::advisory::Advisory;
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{Database, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError};
+use expiry::SlotExpiry;
 
 pub(super) async fn summarize(
     config: &PostgresSettings,
@@ -144,6 +146,8 @@ struct SlotStatus {
     role: Option<String>,
     client: Option<String>,
     inactive_since: Option<String>,
+    /// The deadline for reading the slot, if it is inactive and the server has a timeout.
+    slot_expiry: Option<SlotExpiry>,
     wal_status: Option<String>,
     invalidation_reason: Option<String>,
     confirmed_lsn: Option<String>,
@@ -238,6 +242,7 @@ impl SlotStatus {
             role: holder.and_then(|holder| holder.role.clone()),
             client: holder.and_then(|holder| holder.client.clone()),
             inactive_since: slot.inactive_since.clone(),
+            slot_expiry: SlotExpiry::find(survey),
             wal_status: slot.wal_status.clone(),
             invalidation_reason: slot.invalidation_reason.clone(),
             confirmed_lsn: slot.confirmed_flush_lsn.map(|lsn| lsn.to_string()),

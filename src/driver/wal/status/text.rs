@@ -37,6 +37,9 @@ impl SlotStatus {
             let value = retains(&holding.slot, holding.retained_wal_bytes);
             fields.push(Field::new("holding slot", value));
         }
+        if let Some(expiry) = &self.slot_expiry {
+            fields.push(Field::new("expires", expiry.to_string()));
+        }
         fields.push(Field::new("open gaps", self.format_gap_count()));
 
         Details {
