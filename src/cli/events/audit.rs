@@ -113,7 +113,8 @@ impl AuditArgs {
             history,
             &mut on_missing,
         ));
-        let audit = with_progress(audit).await?;
+        let audit = with_progress(audit).await;
+        let audit = audit.map_err(|error| selection.explain(error))?;
         if audit.counts.is_empty() {
             missing.finish()?;
             let message = "no outbox row matches, so nothing is proven. Check table.include.list and the filters; \

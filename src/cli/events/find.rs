@@ -119,7 +119,8 @@ impl FindArgs {
                 .collect(),
             decodes_avro: true,
         };
-        Box::pin(search.run(&driver.stored_events())).await
+        let found = Box::pin(search.run(&driver.stored_events())).await;
+        found.map_err(|error| search.selection.explain(error))
     }
 
     fn print(

@@ -79,7 +79,8 @@ impl ReplayArgs {
         let selection = self.filter.selection(&self.filter_options);
         let driver = driver::select(config);
         let stored = driver.stored_events();
-        let replay = relay::Replay::prepare(&stored, &selection, self.to_topic.as_ref()).await?;
+        let replay = relay::Replay::prepare(&stored, &selection, self.to_topic.as_ref()).await;
+        let replay = replay.map_err(|error| selection.explain(error))?;
         let shortfall = replay.find_shortfall(&stored, &selection).await?;
 
         let exit = Box::pin(self.send_or_list(config, replay)).await?;

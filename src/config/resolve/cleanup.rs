@@ -76,6 +76,14 @@ pub(super) fn check_unrouted(reader: &mut ConfigReader<'_>, tables: &TableSelect
 
 /// Parses a number and a unit, such as `36h` or `2 days`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, &'static str> {
+    // Other tools read `1M` as a month. As a minute, it would select or keep far too little.
+    let mut units = text.split(|c: char| !c.is_alphabetic());
+    if units.find(|unit| !unit.is_empty()) == Some("M") {
+        return Err(
+            "the unit M can mean minutes or months, so write min for minutes, or count in days",
+        );
+    }
+
     // jiff would take `1,000 s` for a second, and `05:06:07` for five hours.
     let is_plain = !text.contains([',', '.', ':']);
     let span = text.trim().to_ascii_lowercase().parse::<Span>().ok();
@@ -102,6 +110,9 @@ mod tests {
             ("36h", 36),
             ("90000 Seconds", 25),
             ("60 min", 1),
+            ("60m", 1),
+            ("1H60M", 2),
+            ("PT60M", 1),
         ] {
             let expected = Duration::from_secs(hours * 3600);
             assert_eq!(parse_duration(text), Ok(expected), "{text}");
@@ -114,6 +125,8 @@ mod tests {
             "-1 days",
             "1 fortnight",
             "1 month",
+            "1M",
+            "3 M",
             "1500ms",
             "1,000 s",
             "05:06:07",

@@ -142,12 +142,17 @@ async fn events_are_selected_by_id_or_time_and_redirected() {
         no_match.stderr.contains("no matching outbox rows"),
         "{no_match}"
     );
-    let invalid_time = setup.run_command("replay", &["--since", "the other day"]);
-    assert_eq!(invalid_time.code, 1, "{invalid_time}");
-    assert!(
-        invalid_time.stderr.contains("the other day"),
-        "{invalid_time}"
-    );
+    let find = ["--aggregate", "CLM-1"];
+    for (command, filter) in [("replay", &[][..]), ("audit", &[][..]), ("find", &find[..])] {
+        let run = |time| setup.run_command(command, &[filter, &["--since", time]].concat());
+        let expected = [
+            "--since is not a valid time",
+            "the other day",
+            "such as '2026-03-04 05:06:07'",
+        ];
+        run("the other day").assert_error(1, &expected);
+        run("1M").assert_error(2, &["minutes or months", "'30 days ago'"]);
+    }
     assert_eq!(
         setup.run_command("replay", &["--apply"]).code,
         2,
