@@ -2,11 +2,13 @@
 
 use std::time::Instant;
 
+use serde_json::Value;
+
 use crate::support::database::{OUTBOX_DDL, TestDatabase};
 use crate::support::eventually;
 use crate::support::memory::is_full_size;
 use crate::support::outboxd::Setup;
-use crate::support::services::{DedicatedPostgres, Services};
+use crate::support::services::{DedicatedPostgres, Services, postgres_version};
 
 /// The maximum amount of WAL that may be unconfirmed or retained by the slot, in MB.
 const MAX_LAG_MB: i64 = 32;
@@ -121,4 +123,34 @@ async fn idle_outbox_does_not_retain_wal_on_idle_server() {
     })
     .await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+
+    // This setting was added in PostgreSQL 18.
+    if postgres_version() >= 18 {
+        assert_status_names_the_deadline(&database).await;
+    }
+}
+
+/// Has the server expire inactive slots, and compares the deadline in `status` with the server's own.
+async fn assert_status_names_the_deadline(database: &TestDatabase) {
+    let setup = Setup::new(database);
+    let read_expiry = || {
+        let output = setup.run_command("status", &["--json"]);
+        let status: Value = serde_json::from_str(&output.stdout).unwrap();
+        Some(status["slot_expiry"].clone()).filter(Value::is_object)
+    };
+    database.wait_until_slot_is_free().await;
+    assert_eq!(read_expiry(), None);
+
+    database
+        .execute("ALTER SYSTEM SET idle_replication_slot_timeout = '1d'")
+        .await;
+    database.execute("SELECT pg_reload_conf()").await;
+    let expiry = eventually("the server has the timeout", async || read_expiry()).await;
+
+    let deadline =
+        "to_char(inactive_since AT TIME ZONE 'UTC' + interval '1 day', 'YYYY-MM-DD HH24:MI:SS')";
+    let deadline = database.slot_column(deadline).await.unwrap();
+    assert_eq!(expiry["at"], format!("{}Z", deadline.replace(' ', "T")));
+    let line = format!("expires         {deadline} UTC (in ");
+    setup.run_command("status", &[]).assert_exit(0, &[&line]);
 }

@@ -94,7 +94,7 @@ mod tests {
     }
 
     fn expiry(slot: &SlotFacts, timeout: i64) -> Option<SlotExpiry> {
-        SlotExpiry::of_slot(&"claims".parse().unwrap(), slot, timeout)
+        SlotExpiry::of_slot(&SlotName::new("claims").unwrap(), slot, timeout)
     }
 
     #[test]
