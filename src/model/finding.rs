@@ -39,6 +39,8 @@ pub(crate) enum FindingSubject {
     ChangedDeletes,
     /// No broker answers. `init` adds the steps that need none.
     UnreachableBroker,
+    /// The first start will create or extend the publication. Left out if the role may not do that.
+    PublicationAtFirstStart,
 }
 
 /// The severity of a finding, in ascending order.

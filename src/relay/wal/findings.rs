@@ -58,7 +58,7 @@ use isolation::{ScopedFindings, isolate};
 
 use super::situation::Fitness;
 use crate::config::PostgresSettings;
-use crate::model::finding::{Finding, Severity};
+use crate::model::finding::{Finding, FindingSubject, Severity};
 use crate::model::{Cause, advice};
 use crate::relay::gaps::wal::Stored;
 use crate::source::postgres::{Facts, FirstStartFacts, ServerFacts, StreamFacts};
@@ -108,6 +108,10 @@ impl Checklist {
         let awaited = AwaitedTable::find(facts, related, config);
         if let Some(awaited) = &awaited {
             awaited.tolerate(&mut of_outboxes);
+        }
+        if role::check_publishing(facts, config).is_some() {
+            of_outboxes
+                .retain(|finding| !finding.is_about(FindingSubject::PublicationAtFirstStart));
         }
 
         let mut of_server = server::findings(&facts.server, facts.stream.slot.as_ref());

@@ -6,7 +6,7 @@ use super::new_outboxes::NewOutboxes;
 use super::operations::{check_addable, check_omitted_operations, check_publishable};
 use super::published;
 use crate::config::PostgresSettings;
-use crate::model::finding::Finding;
+use crate::model::finding::{Finding, FindingSubject};
 use crate::model::{Operations, advice};
 use crate::relay::gaps::wal::Stored;
 use crate::relay::recovery_command;
@@ -113,7 +113,8 @@ fn missing_publication_finding(stream: &StreamFacts, config: &PostgresSettings) 
     if is_created_on_startup(stream, source) {
         return Finding::ok(format!(
             "Publication {name} does not exist; `run` will create it on the first start."
-        ));
+        ))
+        .about(FindingSubject::PublicationAtFirstStart);
     }
     let reason = match source.autocreate {
         PublicationAutocreate::NoTables => {
@@ -202,7 +203,7 @@ pub(super) fn check_membership(
             advice(
                 "the publication's other subscribers, if there are any, will receive the table too",
             ),
-        ));
+        ).about(FindingSubject::PublicationAtFirstStart));
     }
 
     let mut statements = Vec::from_iter(identity);

@@ -31,10 +31,7 @@ pub(super) fn findings(facts: &Facts, config: &PostgresSettings) -> Vec<Finding>
     let Some(role) = role else {
         return findings;
     };
-    if !role.superuser {
-        findings.extend(check_publication_creation(role, facts, config));
-        findings.extend(check_publication_addition(role, facts, source));
-    }
+    findings.extend(check_publishing(facts, config));
     if findings.is_empty() {
         findings.push(Finding::ok(format!(
             "Role {} has the required privileges.",
@@ -42,6 +39,13 @@ pub(super) fn findings(facts: &Facts, config: &PostgresSettings) -> Vec<Finding>
         )));
     }
     findings
+}
+
+/// Reports a change of the publication that the first start needs, and that the role may not make.
+pub(super) fn check_publishing(facts: &Facts, config: &PostgresSettings) -> Option<Finding> {
+    let role = facts.role.as_ref().filter(|role| !role.superuser)?;
+    let creation = check_publication_creation(role, facts, config);
+    creation.or_else(|| check_publication_addition(role, facts, &config.source))
 }
 
 fn check_replication(role: &RoleFacts, on_rds: bool) -> Option<Finding> {

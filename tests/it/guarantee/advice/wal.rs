@@ -59,6 +59,8 @@ async fn missing_publication_is_one_error_in_init_check_and_run() {
     assert_eq!(code, 3, "{log}");
     for text in [&init.stdout, &check.stdout, &log] {
         assert!(text.contains("may not create it"), "{text}");
+        let promise = format!("Publication {name} does not exist; `run` will create it");
+        assert!(!text.contains(&promise), "{text}");
         assert!(
             !text.contains("OWNER TO") && !text.contains("GRANT CREATE"),
             "{text}"
