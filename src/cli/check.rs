@@ -33,8 +33,8 @@ pub(super) struct CheckArgs {
 
 impl CheckArgs {
     /// Checks each connector and returns the most severe result. In decreasing severity: an invalid
-    /// configuration, an error that prevents `run` from starting, a condition that delays delivery
-    /// or changes deletes.
+    /// configuration, an error that prevents `run` from starting, a condition that delays delivery,
+    /// or a drawback.
     pub(super) fn execute(self) -> Exit {
         let mut max_severity = self.check_config_topic();
         let connectors = match self.sources.connectors(self.connectors.clone()) {
@@ -108,7 +108,7 @@ impl CheckArgs {
                 print_text(&findings, &verdict);
             }
 
-            if verdict.exit() == Exit::Failed || changes_deletes(&findings) {
+            if verdict.exit() == Exit::Failed || find_drawback(&findings).is_some() {
                 max_severity = max_severity.max(Severity::Wait);
             }
             max_severity = findings
@@ -160,9 +160,13 @@ impl CheckArgs {
     }
 }
 
-fn changes_deletes(findings: &[Finding]) -> bool {
-    let mut findings = findings.iter();
-    findings.any(|finding| finding.is_about(FindingSubject::ChangedDeletes))
+/// Returns the consequence of a warning that fails `check`, although `run` starts.
+fn find_drawback(findings: &[Finding]) -> Option<&'static str> {
+    findings.iter().find_map(|finding| match finding.subject? {
+        FindingSubject::ChangedDeletes => Some("would change what consumers receive for a delete"),
+        FindingSubject::SlotWithoutFailover => Some("its slot does not follow slot.failover"),
+        _ => None,
+    })
 }
 
 /// Builds the report for a terminal, with what the running instance says.
@@ -170,7 +174,7 @@ fn report_connector(name: &str, findings: &[Finding], verdict: &CommandVerdict) 
     let has_failure = findings.iter().any(Finding::is_failure);
     let mut report = report_findings(name, findings);
     report.problems.extend(verdict.diagnostics());
-    if has_failure || changes_deletes(findings) {
+    if has_failure || find_drawback(findings).is_some() {
         return report;
     }
 
@@ -204,8 +208,11 @@ pub(super) fn report_findings(subject: &str, findings: &[Finding]) -> TerminalRe
     let (tone, outlook) = match findings.iter().map(|finding| finding.severity).max() {
         Some(Severity::Error) => (Tone::Bad, "cannot start"),
         Some(Severity::Wait) => (Tone::Bad, "would start, but would not deliver events yet"),
-        _ if changes_deletes(findings) => (Tone::Bad, "would start, but would change deletes"),
         _ => (Tone::Good, "can start"),
+    };
+    let (tone, outlook) = match find_drawback(findings) {
+        Some(drawback) if tone == Tone::Good => (Tone::Bad, format!("would start, but {drawback}")),
+        _ => (tone, outlook.to_owned()),
     };
     let mut report = TerminalReport::new(tone, format!("{subject} {outlook}"));
 
@@ -345,13 +352,13 @@ fn format_summary(findings: &[Finding], verdict: &CommandVerdict) -> String {
         count(Severity::Wait),
         count(Severity::Warning),
     );
+    let drawback = find_drawback(findings);
+    let drawback = drawback.map(|drawback| format!("`outboxd run` would start, but {drawback}."));
     let conclusion = match (errors, waits) {
         (0, 0) if verdict.exit() == Exit::Failed => {
             "`outboxd run` can start, but the running instance needs attention now."
         }
-        (0, _) if changes_deletes(findings) => {
-            "`outboxd run` would start, but would change what consumers receive for a delete."
-        }
+        (0, _) if let Some(drawback) = &drawback => drawback.as_str(),
         (0, 0) => "`outboxd run` can start.",
         (0, _) => "`outboxd run` would start, but would not deliver events immediately.",
         _ => "`outboxd run` cannot start until the errors are fixed.",

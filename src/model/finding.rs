@@ -37,6 +37,8 @@ pub(crate) enum FindingSubject {
     /// The connector would handle deletes differently from the Debezium that it is about to replace.
     /// `run` only warns, but `check` fails.
     ChangedDeletes,
+    /// The slot exists, and contradicts `slot.failover=true`. `run` only warns, but `check` fails.
+    SlotWithoutFailover,
     /// No broker answers. `init` adds the steps that need none.
     UnreachableBroker,
     /// The first start will create or extend the publication. Left out if the role may not do that.

@@ -24,6 +24,7 @@ mod role;
 mod schema_guard;
 mod server;
 mod slot;
+mod slot_failover;
 mod slot_use;
 mod table;
 mod unrouted;
@@ -123,6 +124,7 @@ impl Checklist {
             ));
         }
         of_server.extend(role::findings(facts, config));
+        of_server.extend(slot_failover::check(&facts.stream, &config.source));
         Self {
             of_server,
             of_outboxes,

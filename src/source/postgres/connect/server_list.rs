@@ -87,6 +87,10 @@ impl ServerList {
 }
 
 impl Host {
+    pub(crate) const fn address(&self) -> &HostPort {
+        &self.0
+    }
+
     fn new(text: &str, default_port: u16) -> Result<Self, ServerListError> {
         match HostPort::parse(text, default_port) {
             Ok(address) if address.port > 0 => Ok(Self(address)),
