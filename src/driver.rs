@@ -6,14 +6,15 @@
 //! - `interface` defines [`SourceDriver`], and `command` its output and errors.
 //! - `wal`, `polled` and `changes` implement it, one for each relay loop.
 //! - `postgres`, `mysql`, `sqlserver` and `cosmos` add what depends on the database, such as its setup SQL.
-//! - `run`, `check`, `setup`, `status`, `takeover`, `teardown` and `dead_rows` have the parts of the commands
-//!   that do not depend on the database.
+//! - `run`, `check`, `checklist`, `setup`, `status`, `takeover`, `teardown` and `dead_rows` have the parts of the
+//!   commands that do not depend on the database.
 //! - `unlisted` reports the tables that the lists may have left out by mistake, with `similar_names`.
 //!
 //! No files import each other in a circle (`tests/project/architecture/layers.rs`).
 
 mod changes;
 mod check;
+mod checklist;
 mod command;
 mod cosmos;
 mod dead_rows;

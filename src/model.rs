@@ -70,7 +70,9 @@ mod uuid_text;
 mod worker_record;
 mod zone_offsets;
 
-pub(crate) use address::{AdvertisedAddress, HostPort, parse_endpoint, split_scheme};
+pub(crate) use address::{
+    AdvertisedAddress, HostPort, is_local_host, parse_endpoint, split_scheme,
+};
 pub(crate) use avro::{
     AvroConverter, AvroConverters, ClientIdentity, Framing, RegisteredSchema, RegistryApi,
     RegistryOptions, SchemaDefinition, SchemaRejection, SchemaRequest, SchemaSelection, Subject,

@@ -1,5 +1,6 @@
 //! Combines the findings about a connector's source and sink.
 
+use super::checklist::check_checklist;
 use super::interface::check_guarantee;
 use super::unlisted::check_unlisted_tables;
 use super::{Output, select};
@@ -27,6 +28,7 @@ pub(crate) async fn check_connector(config: &Connector, output: &dyn Output) -> 
         let of_messages = Box::pin(check_messages(config, &findings)).await;
         findings.extend(of_messages);
     }
+    findings.extend(check_checklist(config));
 
     if findings.iter().any(Finding::is_failure) {
         findings.retain(|finding| !finding.may_be_consequence);

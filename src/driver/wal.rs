@@ -2,6 +2,7 @@
 
 mod adopt;
 mod check;
+mod checklist;
 mod functions;
 mod skip;
 mod start_queries;

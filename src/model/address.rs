@@ -1,6 +1,7 @@
 //! Server addresses: `host:port` pairs and URLs.
 
 use std::fmt;
+use std::net::IpAddr;
 
 use url::{ParseError, Url};
 
@@ -12,6 +13,14 @@ use url::{ParseError, Url};
 pub(crate) struct HostPort {
     pub(crate) host: String,
     pub(crate) port: u16,
+}
+
+/// Returns whether a host name or an IP address stands for this machine, without resolving it.
+pub(crate) fn is_local_host(host: &str) -> bool {
+    match host.parse::<IpAddr>() {
+        Ok(address) => address.to_canonical().is_loopback(),
+        Err(_) => host.eq_ignore_ascii_case("localhost"),
+    }
 }
 
 impl HostPort {

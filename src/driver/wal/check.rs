@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
+use super::checklist::check_production;
 use super::functions::check_functions;
 use super::start_queries::check_start_queries;
 use crate::config::PostgresSettings;
@@ -70,6 +71,8 @@ pub(super) async fn check_database(
     findings.extend(gaps.findings(config));
     let cleanup = check_cleanup(&database, config, &facts.stream).await;
     findings.extend(or_unknown(cleanup, "delivered rows can be deleted"));
+    let production = check_production(&database, facts, config).await;
+    findings.extend(or_unknown(production, "anything deletes the outbox's rows"));
     let standbys = check_standby_lag(&database, &source.slot).await;
     findings.extend(or_unknown(standbys, "a standby holds back events"));
     if facts.role.is_none() {

@@ -69,6 +69,12 @@ impl SourceOptions {
         }
     }
 
+    /// Returns whether every configured server is on this machine.
+    pub(crate) fn is_local(&self) -> bool {
+        let mut servers = self.servers.iter();
+        servers.all(|server| crate::model::is_local_host(&server.address().host))
+    }
+
     /// Returns the options for a statement about another publication.
     pub(crate) fn with_publication(&self, publication: &PublicationName) -> Self {
         Self {
@@ -95,6 +101,18 @@ pub struct TlsOptions {
     pub authorities: Authorities,
     /// The client certificate (`database.sslcert`, `database.sslkey`).
     pub client: Option<ClientCertificate>,
+}
+
+impl TlsOptions {
+    /// Returns whether the certificate chain is verified. As in libpq, `require` verifies it if a CA
+    /// file is configured (PostgreSQL documentation, libpq, "Protection Provided in Different Modes").
+    pub(crate) fn verifies_server(&self) -> bool {
+        match self.mode {
+            SslMode::Disable | SslMode::Allow | SslMode::Prefer => false,
+            SslMode::Require => matches!(self.authorities, Authorities::File(_)),
+            SslMode::VerifyCa | SslMode::VerifyFull => true,
+        }
+    }
 }
 
 /// The source of trusted CA certificates.

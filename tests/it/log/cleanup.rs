@@ -361,4 +361,17 @@ async fn compacted_topic_and_missing_index_are_reported() {
     database.execute(index).await;
     let output = setup.run_command("check", &[]);
     assert!(!output.stdout.contains("CREATE INDEX"), "{output}");
+
+    let kafka = &database.services.kafka;
+    let one_day = [("cleanup.policy", "delete"), ("retention.ms", "86400000")];
+    topic::set_configs(kafka, &claims, &one_day).await;
+    let expiry = format!("Topic {claims} keeps its records for 24 h");
+    eventually("check compares the periods", async || {
+        let output = setup.run_command("check", &["--set", "outboxd.cleanup.after=2 days"]);
+        assert_eq!(output.code, 0, "{output}");
+        output.stdout.contains(&expiry).then_some(())
+    })
+    .await;
+    let output = setup.run_command("check", &["--set", "outboxd.cleanup.after=2 h"]);
+    assert!(!output.stdout.contains(&expiry), "{output}");
 }

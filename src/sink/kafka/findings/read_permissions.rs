@@ -1,7 +1,9 @@
 //! Findings about reading records back from Kafka, as `audit`, gap checks and cleanup do.
 
-use crate::model::advice;
+use std::time::Duration;
+
 use crate::model::finding::Finding;
+use crate::model::{advice, format_age};
 use crate::sink::driver::CHECK_TIMEOUT;
 use crate::sink::kafka::read::{Compaction, KafkaReader};
 use crate::sink::{BrokerError, CheckScope, ClusterInfo, KafkaOptions};
@@ -10,7 +12,7 @@ const REQUIREMENT: &str = "`audit`, `find`, gap checks and cleanup need the Kafk
                            DescribeConfigs on the topics";
 
 /// Tests the permissions on the first of the topics that exists. If cleanup is enabled, also reports
-/// the topics whose compaction removes records before cleanup reads them.
+/// the topics whose compaction or retention removes records before cleanup reads them.
 pub(super) async fn check(
     kafka: &KafkaOptions,
     cluster: &ClusterInfo,
@@ -69,7 +71,27 @@ pub(super) async fn check(
             ));
         }
     }
+
+    if let Some(delay) = scope.cleanup_after {
+        for (topic, retention) in reader.expiry(&existing).await {
+            findings.extend(check_retention(&topic, retention, delay));
+        }
+    }
     findings
+}
+
+fn check_retention(topic: &str, retention: Duration, delay: Duration) -> Option<Finding> {
+    (retention <= delay).then(|| {
+        Finding::warning(
+            format!(
+                "Topic {topic} keeps its records for {}, but outboxd.cleanup.after is {}. A row is deleted only while \
+                 its record exists, so these rows may stay for ever.",
+                format_age(retention),
+                format_age(delay)
+            ),
+            advice("shorten outboxd.cleanup.after, or set the topic's retention.ms well above it"),
+        )
+    })
 }
 
 fn undecided(reason: &str) -> Finding {

@@ -211,6 +211,14 @@ impl KafkaReader {
             .collect()
     }
 
+    /// Returns the age at which each topic deletes its records, if it is known to have one.
+    pub(crate) async fn expiry(&self, topics: &[String]) -> BTreeMap<String, Duration> {
+        let configs = self.topic_settings(topics).await.into_iter();
+        configs
+            .filter_map(|(topic, config)| Some((topic, expiry_of(&config)?)))
+            .collect()
+    }
+
     /// Returns the settings of each topic, or of none if the request fails.
     async fn topic_settings(&self, topics: &[String]) -> BTreeMap<String, ResourceSettings> {
         let Ok(settings) = self.login.settings().await else {
@@ -320,6 +328,16 @@ fn compaction_of(config: &ResourceSettings) -> Compaction {
         }
         Some(_) => Compaction::Disabled,
     }
+}
+
+fn expiry_of(config: &ResourceSettings) -> Option<Duration> {
+    if !config.get("cleanup.policy")?.contains("delete") {
+        return None;
+    }
+
+    // A negative number means that there is no limit.
+    let millis = config.get("retention.ms")?.parse().ok()?;
+    Some(Duration::from_millis(millis))
 }
 
 /// See [`TopicState::retention`]. In both settings, a negative number means that there is no limit.

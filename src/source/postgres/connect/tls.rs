@@ -41,7 +41,7 @@ impl<'o> Tls<'o> {
         builder
             .set_min_proto_version(Some(SslVersion::TLS1_2))
             .map_err(setup_error)?;
-        if should_verify_ca(options) {
+        if options.verifies_server() {
             let trust_store = build_trust_store(authorities(options)?).map_err(setup_error)?;
             builder.set_cert_store(trust_store);
         } else {
@@ -109,7 +109,7 @@ impl<'o> Tls<'o> {
         if server.name.parse::<IpAddr>().is_err() {
             ssl.set_hostname(&server.name)?;
         }
-        if should_verify_ca(self.options) {
+        if self.options.verifies_server() {
             let fault = Arc::clone(fault);
             ssl.set_verify_callback(SslVerifyMode::PEER, move |is_valid, chain| {
                 if !is_valid {
@@ -125,22 +125,12 @@ impl<'o> Tls<'o> {
 /// Size of the buffer for encrypted input, in bytes.
 const READ_BUFFER_BYTES: usize = 64 * 1024;
 
-/// Returns whether the certificate chain is verified. As in libpq, `require` verifies it if a CA
-/// file is configured (PostgreSQL documentation, libpq, "Protection Provided in Different Modes").
-fn should_verify_ca(options: &TlsOptions) -> bool {
-    match options.mode {
-        SslMode::Disable | SslMode::Allow | SslMode::Prefer => false,
-        SslMode::Require => matches!(options.authorities, Authorities::File(_)),
-        SslMode::VerifyCa | SslMode::VerifyFull => true,
-    }
-}
-
 /// Returns whether a server must prove its identity before it gets a token or a cleartext password,
 /// although the mode has not verified it. An impostor could log in with either.
 pub(crate) fn needs_proof_for_secret(options: &TlsOptions, address: IpAddr) -> bool {
     let address = address.to_canonical();
     let is_local = address == Ipv4Addr::LOCALHOST || address == Ipv6Addr::LOCALHOST;
-    !options.is_mode_explicit && !should_verify_ca(options) && !is_local
+    !options.is_mode_explicit && !options.verifies_server() && !is_local
 }
 
 /// Verifies the certificates of a completed handshake against the system's CAs, as `verify-full`

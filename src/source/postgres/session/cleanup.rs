@@ -37,6 +37,17 @@ pub struct CleaningFacts {
 }
 
 impl Database {
+    /// Returns whether the server's statistics count a deleted row of the outbox. Those of a
+    /// partitioned table count nothing.
+    pub(crate) async fn has_deletions(&self, outbox: &OutboxFacts) -> Result<bool, SourceError> {
+        let sql = "SELECT pg_catalog.pg_stat_get_tuples_deleted($1::oid) > 0";
+        let operation = "reading the outbox table's statistics";
+        let row = self
+            .query_one(operation, sql, &[&outbox.table.id.0])
+            .await?;
+        Ok(row.get(0))
+    }
+
     /// Configures the session so that cleanup neither blocks other sessions nor waits long for
     /// them. Values use the same text format as the replication stream.
     ///
