@@ -73,7 +73,9 @@ pub use session::publication::{
     add_to_publication, create_publication, publication_addition, publication_creation,
     slot_marking,
 };
-pub(crate) use session::publication::{ignore_deferrable_error, wrap_in_do_block};
+pub(crate) use session::publication::{
+    ignore_deferrable_error, publication_lock_sql, wrap_in_do_block,
+};
 pub(crate) use session::removal::{CommentedPublication, state_removal_sql};
 pub(crate) use session::restored::RestoredRows;
 pub(crate) use session::row_order::OrderFacts;

@@ -1,6 +1,7 @@
 //! Plans the SQL that prepares a PostgreSQL database, and writes or runs it.
 
 mod conversion;
+mod first_script;
 mod owner;
 mod polled;
 mod resume;
@@ -59,6 +60,7 @@ impl Setup<'_> {
                             ..RowFacts::default()
                         };
                         plan_steps(None, &rows, config)
+                            .and_then(|steps| first_script::shorten(steps, None, config))
                     }
                     Some(polling) => polled::plan_steps(None, config, polling),
                 };
@@ -344,7 +346,7 @@ impl Setup<'_> {
         let is_answered = is_taken_over && situation.answers.older_rows == OlderRows::Undecided;
         let mut notices = slot::describe_unread_slot(&survey);
         notices.retain(|_| !is_answered);
-        Ok(plan_steps(Some(facts), &rows, config).map(|mut steps| {
+        let steps = plan_steps(Some(facts), &rows, config).map(|mut steps| {
             // An answer must not need the publication's owner, who alone can write the marker.
             if resumes || is_answered {
                 steps.retain(|step| step.kind != StepKind::Slot);
@@ -359,7 +361,14 @@ impl Setup<'_> {
             }
             steps.extend(notices);
             steps
-        }))
+        });
+
+        let is_recorded_elsewhere = owner.recorded.is_some()
+            || matches!(survey.store.place(), StorePlace::StatePublication(_));
+        if self.request.should_apply || is_recorded_elsewhere {
+            return Ok(steps);
+        }
+        Ok(steps.and_then(|steps| first_script::shorten(steps, Some(facts), config)))
     }
 
     fn connection_options(&self) -> Result<SourceOptions, String> {

@@ -30,6 +30,15 @@ fn superuser_url(database: &TestDatabase) -> String {
 
 /// Runs a script through `psql`, as an administrator would.
 fn psql(database: &TestDatabase, script: &str) {
+    let output = run_psql(database, script);
+    assert!(
+        output.status.success(),
+        "{}\n{script}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+}
+
+fn run_psql(database: &TestDatabase, script: &str) -> std::process::Output {
     let mut psql = Command::new("psql")
         .args([
             "-X",
@@ -57,12 +66,7 @@ fn psql(database: &TestDatabase, script: &str) {
     let mut input = psql.stdin.take().unwrap();
     input.write_all(script.as_bytes()).unwrap();
     drop(input);
-    let output = psql.wait_with_output().unwrap();
-    assert!(
-        output.status.success(),
-        "{}\n{script}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    psql.wait_with_output().unwrap()
 }
 
 /// Asserts that `check` passes and that an event is delivered.
@@ -233,6 +237,37 @@ async fn managed_administrator_creates_publication_for_the_role_and_leaves_no_pr
         .assert_exit(0, &expected);
     assert_eq!(database.query_text(&privileges).await, before);
     drop_managed_roles(&database, &role, &admin).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_script_is_short_and_harmless_when_repeated() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let (setup, role) = setup_with_new_role(&database);
+    let script = setup
+        .run_command("setup", &["--as", &superuser_url(&database)])
+        .stdout;
+    let is_sql = |line: &&str| !line.is_empty() && !line.starts_with("--");
+    assert!(script.lines().filter(is_sql).count() <= 40, "{script}");
+
+    psql(&database, &script);
+    assert_eq!(publication_owner(&database).await, role);
+    assert!(database.slot_column("slot_name").await.is_some());
+    let may_create =
+        format!("SELECT has_database_privilege('{role}', current_database(), 'CREATE')::text");
+    assert_eq!(database.query_text(&may_create).await.unwrap(), "false");
+
+    // Somebody runs it again, after changes that it must not undo, and ignores its errors.
+    let name = &database.name;
+    let changes = format!(
+        "ALTER PUBLICATION {name} OWNER TO postgres; GRANT CREATE ON DATABASE {name} TO {role};
+         SELECT pg_drop_replication_slot('{name}')"
+    );
+    database.execute(&changes).await;
+    run_psql(&database, &format!("\\set ON_ERROR_STOP off\n{script}"));
+    assert_eq!(publication_owner(&database).await, "postgres");
+    assert_eq!(database.query_text(&may_create).await.unwrap(), "true");
+    assert_eq!(database.slot_column("slot_name").await, None);
+    drop_role(&database, &role).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

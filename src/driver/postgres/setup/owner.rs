@@ -43,8 +43,11 @@ pub(super) fn plan_owner_step(
             as_owner(&owner_record_sql(source, &own), Some(facts), config),
         ),
     };
-    Some(step(
-        format!("the connector's name on publication {publication}"),
-        is_due.then_some(sql),
-    ))
+    Some(SetupStep {
+        kind: StepKind::OwnerInComment,
+        ..step(
+            format!("the connector's name on publication {publication}"),
+            is_due.then_some(sql),
+        )
+    })
 }

@@ -117,7 +117,7 @@ fn plan_slot_and_marker(
 }
 
 /// Returns a query that creates the slot if it does not exist.
-fn create_slot_sql(facts: Option<&Facts>, config: &PostgresSettings) -> String {
+pub(super) fn create_slot_sql(facts: Option<&Facts>, config: &PostgresSettings) -> String {
     let name = &config.source.slot;
     // During a first start, `outboxd run` has this lock or a holding slot, and creates the slot itself.
     let lock_condition = format!(
@@ -140,18 +140,12 @@ fn create_slot_sql(facts: Option<&Facts>, config: &PostgresSettings) -> String {
 ///
 /// The tables are checked beforehand, because a printed script may be run much later, and again
 /// afterwards, because slot creation waits for open transactions, whose rows then precede the slot.
-/// A table whose rows may be hidden by row-level security does not count as empty.
 fn wrap_in_empty_check(
     create_sql: &str,
     tables: &[&TableName],
     config: &PostgresSettings,
 ) -> String {
-    let has_rows = tables.iter().map(|table| {
-        let table = quoted(table);
-        let name = escape_literal(&table);
-        format!("row_security_active({name}) OR EXISTS (SELECT FROM {table})")
-    });
-    let has_rows = has_rows.collect::<Vec<_>>().join(" OR ");
+    let has_rows = has_rows_sql(tables);
     let block = wrap_in_do_block(&format!(
         "BEGIN
   IF {has_rows} THEN RETURN; END IF;
@@ -164,4 +158,14 @@ END",
         escape_literal(config.source.slot.as_str())
     ));
     format!("BEGIN ISOLATION LEVEL READ COMMITTED;\n{block}\nCOMMIT;")
+}
+
+/// Returns the condition that one of the tables has a row, or may hide one by row-level security.
+pub(super) fn has_rows_sql(tables: &[&TableName]) -> String {
+    let conditions = tables.iter().map(|table| {
+        let table = quoted(table);
+        let name = escape_literal(&table);
+        format!("row_security_active({name}) OR EXISTS (SELECT FROM {table})")
+    });
+    Vec::from_iter(conditions).join(" OR ")
 }

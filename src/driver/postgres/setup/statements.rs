@@ -58,7 +58,10 @@ pub(super) fn plan_steps(
     steps.extend(plan_role_steps(facts, config));
     steps.extend(plan_grant_steps(facts, &tables, rows, config));
     steps.extend(plan_identity_steps(facts, config)?);
-    steps.push(plan_publication_step(facts, &tables, config));
+    steps.push(SetupStep {
+        kind: StepKind::Publication,
+        ..plan_publication_step(facts, &tables, config)
+    });
     // Its owner may have narrowed the publication on purpose, so `setup` does not widen it.
     let omitted = facts.and_then(|facts| check_omitted_operations(&facts.stream, &config.source));
     steps.extend(omitted.map(|finding| SetupStep {
@@ -74,10 +77,10 @@ pub(super) fn plan_steps(
     Ok(steps)
 }
 
-type Tables<'f> = Vec<(TableName, Option<&'f OutboxFacts>)>;
+pub(super) type Tables<'f> = Vec<(TableName, Option<&'f OutboxFacts>)>;
 
 /// Returns the existing outbox tables or, if none exist, the tables in `table.include.list`.
-fn resolve_tables<'f>(
+pub(super) fn resolve_tables<'f>(
     facts: Option<&'f Facts>,
     config: &PostgresSettings,
 ) -> Result<Tables<'f>, String> {
@@ -160,7 +163,10 @@ fn plan_role_steps(facts: Option<&Facts>, config: &PostgresSettings) -> Vec<Setu
         Some(role) if role.superuser || (role.login && (role.replication || on_rds)) => None,
         Some(_) => Some(without_password),
     };
-    let mut steps = vec![step(description, role_sql)];
+    let mut steps = vec![SetupStep {
+        kind: StepKind::Role,
+        ..step(description, role_sql)
+    }];
     if on_rds && !existing.is_some_and(|role| role.replication) {
         steps.push(step(
             format!("replication privilege for role {}", source.user),
@@ -288,17 +294,38 @@ fn plan_publication_step(
         return step(description, sql);
     }
 
+    let NewPublication { sql, is_for_role } = plan_new_publication(facts, tables, config);
+    if is_for_role {
+        step(
+            description,
+            Some(owned_publication_sql(&config.source, &sql)),
+        )
+    } else {
+        step(description, Some(sql))
+    }
+}
+
+pub(super) struct NewPublication {
+    /// The statement that creates it.
+    pub(super) sql: String,
+    /// Whether it is then given to the connector's role.
+    pub(super) is_for_role: bool,
+}
+
+pub(super) fn plan_new_publication(
+    facts: Option<&Facts>,
+    tables: &Tables<'_>,
+    config: &PostgresSettings,
+) -> NewPublication {
     let role = facts.and_then(|facts| facts.role.as_ref());
     let outboxes = facts.map_or(&[][..], |facts| facts.stream.tables.as_slice());
     let source = creation_options(config, role, outboxes);
     let members = Vec::from_iter(tables.iter().map(publication_member));
-    let sql = source.publication_creation_for(&members.join(", "), outboxes);
 
-    // Only a superuser can own a publication of all tables.
-    if is_superuser(facts) || source.publishes_all_tables(outboxes) {
-        step(description, Some(sql))
-    } else {
-        step(description, Some(owned_publication_sql(&source, &sql)))
+    NewPublication {
+        sql: source.publication_creation_for(&members.join(", "), outboxes),
+        // Only a superuser can own a publication of all tables.
+        is_for_role: !is_superuser(facts) && !source.publishes_all_tables(outboxes),
     }
 }
 

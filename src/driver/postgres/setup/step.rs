@@ -34,11 +34,17 @@ pub(super) struct SetupStep {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum StepKind {
     Statement,
+    /// It creates or alters the connector's role.
+    Role,
+    /// It creates or extends the configured publication.
+    Publication,
     /// It creates or marks the slot.
     Slot,
     /// It creates the state publication. Its statement also succeeds if that is not allowed, so the
     /// result must be checked.
     StatePublication,
+    /// It records the connector in a publication's comment.
+    OwnerInComment,
     /// It records the connector in the offsets topic, which no statement can do.
     OwnerInTopic,
 }

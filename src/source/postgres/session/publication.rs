@@ -181,7 +181,7 @@ pub(crate) fn wrap_in_do_block(body: &str) -> String {
 }
 
 /// Returns the call that takes the transaction-level advisory lock for publication changes.
-pub(super) fn publication_lock_sql(options: &SourceOptions) -> String {
+pub(crate) fn publication_lock_sql(options: &SourceOptions) -> String {
     let key = format!("outboxd publication={}", options.publication);
     format!(
         "pg_advisory_xact_lock(hashtextextended({}, 0))",
