@@ -2,7 +2,7 @@
 //!
 //! `connection` surveys the table, [`crate::infer`] derives its mapping, and `evidence` corrects
 //! that with the old worker's records. `draft` writes the result, and `summary` and `preview` show
-//! its effect. `container` takes these steps for Cosmos DB.
+//! its effect. `own_role` chooses the file's login. `container` takes these steps for Cosmos DB.
 
 mod connection;
 mod container;
@@ -11,6 +11,7 @@ mod destination;
 mod draft;
 mod evidence;
 mod load;
+mod own_role;
 mod preview;
 mod prompt;
 mod rabbitmq;
@@ -32,6 +33,7 @@ use self::destination::Destination;
 use self::draft::{ConfigDraft, DraftSection, sanitize_name};
 use self::report::Report;
 use super::{Exit, block_on, print_error, print_line};
+use crate::config::Connector;
 use crate::infer::dialect::SqlFlavour;
 use crate::infer::frameworks::Framework;
 use crate::infer::setting::Setting;
@@ -55,6 +57,10 @@ pub(super) struct InitArgs {
     /// ?login=azure, or a connection string.
     #[arg(long, value_name = "URL")]
     database: String,
+    /// Database role for outboxd, with its password in RELAY_PASSWORD. `outboxd setup` has the SQL that
+    /// creates it. Defaults to the login of --database, or to outboxd_DATABASE if that login may not read the log.
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    role: Option<String>,
     /// Comma-separated list of Kafka brokers. For RabbitMQ, use amqp://user@host:5672/vhost or
     /// amqps://; the file takes the password from RABBITMQ_PASSWORD. For Azure Service Bus, use
     /// sb://NAMESPACE.servicebus.windows.net with an Azure identity, or a connection string, which
@@ -136,6 +142,9 @@ impl InitArgs {
             return usage_error(reason);
         }
         if container::is_cosmos_address(&self.database) {
+            if self.role.is_some() {
+                return usage_error("--role does not apply to Cosmos DB; remove it");
+            }
             return self.execute_for_container();
         }
         let url = self.database.parse::<DatabaseUrl>();
@@ -203,7 +212,7 @@ impl InitArgs {
             None => search::find_outbox(&tables, url.dialect),
         };
         if let Some(relation) = relation.map_err(usage_error)? {
-            let configure = self.configure(url, &*surveyor, relation, topics, report);
+            let configure = self.configure(url, &config, &*surveyor, relation, topics, report);
             return Box::pin(configure).await;
         }
         let is_pooled = surveyor.is_pooled();
@@ -212,14 +221,18 @@ impl InitArgs {
             SqlFlavour::Postgres | SqlFlavour::MySql => Mode::Log,
             SqlFlavour::SqlServer => Mode::Poll,
         });
-        self.write_draft(&self.draft_new_table(url, mode, is_pooled))?;
+        let draft = self.draft_new_table(url, mode, is_pooled);
+        let role = self.choose_role(url, &config, &*surveyor, mode).await;
+        let role = role.map_err(database_error)?;
+        self.write_with_role(&draft, role.as_ref())?;
         print_line(&format_args!(
             "No outbox table found in database {}. Wrote {} for {}, which must be created first:\n",
             url.database,
             self.file.display(),
             default_table(url).table
         ));
-        let config = self.load_file(url.secret())?;
+        let config = self.load_with_login(url.secret(), &draft, role.as_ref())?;
+        let report = report.with_role(role);
         let near_matches = search::find_near_matches(&tables, url.dialect);
         Ok(report.finish_new_table(&config, &near_matches).await)
     }
@@ -242,10 +255,12 @@ impl InitArgs {
         draft
     }
 
-    /// Writes the configuration for an existing table, and reports its effect.
+    /// Writes the configuration for an existing table, and reports its effect. `login` is the
+    /// configuration with which `surveyor` has connected.
     async fn configure(
         &self,
         url: &DatabaseUrl,
+        login: &Connector,
         surveyor: &dyn Surveyor,
         relation: &Relation,
         topics: Result<Vec<String>, String>,
@@ -332,7 +347,10 @@ impl InitArgs {
         draft.add_messages(&destination, &messages);
         let completion = self.complete_messages(url, &table, topics, &mut draft);
         notes.extend(Box::pin(completion).await?);
-        let questions = self.write_draft(&draft)?;
+        let role = self.choose_role(url, login, surveyor, mode).await;
+        let role = role.map_err(database_error)?;
+        let questions = self.write_with_role(&draft, role.as_ref())?;
+        let report = report.with_role(role.clone());
         let verb = match (mode, url.dialect) {
             (Mode::Poll, _) => "polls",
             (Mode::Log, SqlFlavour::Postgres) => "reads the WAL for",
@@ -350,7 +368,7 @@ impl InitArgs {
         if !questions.is_empty() {
             return Ok(report.finish_with_questions(&questions, &draft));
         }
-        let config = self.load_file(url.secret())?;
+        let config = self.load_with_login(url.secret(), &draft, role.as_ref())?;
         if let Some(config) = config.source().polled() {
             // `check` explains any SQL that the server rejects.
             match preview::describe_rows(surveyor, &survey, &draft.0).await {

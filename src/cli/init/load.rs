@@ -5,14 +5,37 @@ use std::path::Path;
 use secrecy::ExposeSecret;
 
 use super::draft::ConfigDraft;
+use super::own_role::{OwnRole, PASSWORD_OPTION, USER_OPTION};
 use super::{InitArgs, Secret, usage_error};
 use crate::cli::Exit;
 use crate::config::{self, ConfigErrors, Connector, Environment};
+use crate::infer::setting::Setting;
 
 impl InitArgs {
     /// Loads the written file. An error has already been printed.
     pub(super) fn load_file(&self, secret: Secret<'_>) -> Result<Connector, Exit> {
         self.load(secret, &self.file, &[]).map_err(usage_error)
+    }
+
+    /// Loads the written file with the draft's login, because a role of outboxd's own does not exist yet.
+    pub(super) fn load_with_login(
+        &self,
+        secret: Secret<'_>,
+        draft: &ConfigDraft,
+        role: Option<&OwnRole>,
+    ) -> Result<Connector, Exit> {
+        let Some(role) = role else {
+            return self.load_file(secret);
+        };
+
+        let restore = |option| {
+            let value = Setting::find(&draft.0, option).unwrap_or_default();
+            format!("{option}={value}")
+        };
+        let mut overrides = vec![restore(USER_OPTION)];
+        overrides.extend(role.has_password.then(|| restore(PASSWORD_OPTION)));
+        self.load(secret, &self.file, &overrides)
+            .map_err(usage_error)
     }
 
     /// Loads a draft that has not been written yet.

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::destination::Destination;
 use super::draft::{ConfigDraft, wrap};
+use super::own_role::OwnRole;
 use super::{InitArgs, watching};
 use crate::cli::terminal::{Screen, render_item};
 use crate::cli::{Exit, Terminal, check, print_error, print_line, print_verbatim};
@@ -14,10 +15,15 @@ use crate::infer::setting::Setting;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, TableName, list_names, shell_word};
 
+#[derive(Clone)]
 pub(super) struct Report<'a> {
     file: &'a Path,
-    /// The environment variables that the user must still set, each with what it holds.
-    missing_variables: Vec<(&'static str, &'static str)>,
+    /// The variable for the password of `--database`, if the user must still set it.
+    missing_password: Option<&'static str>,
+    /// The role that the file names instead of that login.
+    role: Option<OwnRole>,
+    /// The variable for the broker's secret and what it holds, if the user must still set it.
+    missing_secret: Option<(&'static str, &'static str)>,
     /// Whether `adopt` can read the old worker's records.
     can_compare: bool,
 }
@@ -40,6 +46,15 @@ impl Output for TablesOnly {
     }
 }
 
+/// Prints nothing.
+struct Silence;
+
+impl Output for Silence {
+    fn line(&self, _: &dyn Display) {}
+
+    fn notice(&self, _: &dyn Display) {}
+}
+
 impl InitArgs {
     /// Creates the report. `missing_variable` is for the database's password, if it is not set.
     pub(super) fn report(&self, missing_variable: Option<&'static str>) -> Report<'_> {
@@ -47,21 +62,39 @@ impl InitArgs {
         let secret = destination.secret();
         let secret =
             secret.filter(|it| !std::env::var(it.variable).is_ok_and(|set| set == it.value));
-        let variables = [
-            missing_variable.map(|name| (name, "password")),
-            secret.map(|it| (it.variable, it.description)),
-        ];
         Report {
             file: &self.file,
-            missing_variables: variables.into_iter().flatten().collect(),
+            missing_password: missing_variable,
+            role: None,
+            missing_secret: secret.map(|secret| (secret.variable, secret.description)),
             can_compare: matches!(destination, Destination::Kafka(_)),
         }
     }
 }
 
 impl Report<'_> {
+    pub(super) fn with_role(&self, role: Option<OwnRole>) -> Self {
+        let needs_login = role.as_ref().is_none_or(OwnRole::is_created_by_login);
+        Self {
+            missing_password: self.missing_password.filter(|_| needs_login),
+            role,
+            ..self.clone()
+        }
+    }
+
     /// Checks the configuration of an existing table.
     pub(super) async fn finish(&self, config: &Connector, draft: &ConfigDraft) -> Exit {
+        if self.role.is_some() {
+            // What the login of `--database` lacks says nothing about the new role.
+            let plan = driver::select(config).plan_new_table(&Silence).await;
+            let findings = check_servers(config, plan.server_findings).await;
+
+            let mut steps = self.role_steps();
+            steps.extend(watching::steps(self.file, config, &findings, true));
+            steps.extend(self.switch_steps(draft));
+            return self.print_problems(&findings, &steps);
+        }
+
         let mut findings = Box::pin(driver::check_connector(config, &Terminal)).await;
         // The backlog is still the old worker's, and its size has been shown.
         findings.retain(|finding| finding.cause != Some(Cause::RowsLate));
@@ -90,12 +123,7 @@ impl Report<'_> {
             ),
         };
         print_line(&"");
-        let findings = crate::relay::findings::check_with_sink(config, None, async {
-            (plan.server_findings, Vec::new().into())
-        });
-        let mut findings = Box::pin(findings).await;
-        // What cannot be examined yet needs no action.
-        findings.retain(|finding| finding.severity != Severity::Unknown);
+        let findings = check_servers(config, plan.server_findings).await;
 
         let condition = match near_matches {
             [] => "If you already have an outbox table".to_owned(),
@@ -104,7 +132,11 @@ impl Report<'_> {
         let file = self.file.display();
         let hint = format!("# {condition}, delete {file} and run init with --table. Otherwise:");
 
-        let mut steps = vec![hint, step];
+        let mut steps = vec![hint];
+        match self.role {
+            Some(_) => steps.extend(self.role_steps()),
+            None => steps.push(step),
+        }
         steps.extend(watching::steps(self.file, config, &findings, true));
         self.print_problems(&findings, &steps)
     }
@@ -146,9 +178,22 @@ impl Report<'_> {
             );
             print_error(&message, Exit::Preflight);
         }
-        let check = self.command("check", "     # once those lines are set");
-        self.print_next_steps([check].iter().chain(&self.switch_steps(draft)));
+
+        let mut steps = match self.role {
+            Some(_) => vec!["# Once those lines are set:".to_owned()],
+            None => vec![self.command("check", "     # once those lines are set")],
+        };
+        steps.extend(self.role_steps());
+        steps.extend(self.switch_steps(draft));
+        self.print_next_steps(steps.iter());
         Exit::Preflight
+    }
+
+    fn role_steps(&self) -> Vec<String> {
+        let Some(role) = &self.role else {
+            return Vec::new();
+        };
+        role.creation_steps(&shell_word(&self.file.to_string_lossy()))
     }
 
     /// Returns what must be done before outboxd takes over an existing table.
@@ -189,8 +234,10 @@ impl Report<'_> {
             }
         }
 
-        let check = (exit == Exit::Preflight)
-            .then(|| self.command("check", "     # once the errors above are fixed"));
+        let check = (exit == Exit::Preflight).then(|| match self.role {
+            Some(_) => "# Once the errors above are fixed:".to_owned(),
+            None => self.command("check", "     # once the errors above are fixed"),
+        });
         self.print_next_steps(check.iter().chain(steps));
         exit
     }
@@ -204,7 +251,8 @@ impl Report<'_> {
     /// Prints lines that are ready to paste into a shell: the steps, and then `run`.
     fn print_next_steps<'s>(&self, steps: impl Iterator<Item = &'s String>) {
         print_line(&"Next:\n");
-        for (variable, content) in &self.missing_variables {
+        let password = self.missing_password.map(|variable| (variable, "password"));
+        for (variable, content) in password.into_iter().chain(self.missing_secret) {
             print_line(&format_args!(
                 "    read -rs {variable}; export {variable}     # enter the {content}; it is not stored in the file"
             ));
@@ -214,6 +262,17 @@ impl Report<'_> {
         }
         print_line(&format_args!("    {}", self.command("run", "")));
     }
+}
+
+/// Checks the broker, and adds the findings about the database server. Neither depends on `setup`.
+async fn check_servers(config: &Connector, of_database: Vec<Finding>) -> Vec<Finding> {
+    let database = async { (of_database, Vec::new().into()) };
+    let findings = crate::relay::findings::check_with_sink(config, None, database);
+    let mut findings = Box::pin(findings).await;
+
+    // What cannot be examined yet needs no action.
+    findings.retain(|finding| finding.severity != Severity::Unknown);
+    findings
 }
 
 /// Returns the findings of the checks that have not passed, and the exit code for them.

@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal, Stderr, StdinLock, Write};
 
 use super::draft::{ConfigDraft, DraftSection};
+use super::own_role::OwnRole;
 use super::{InitArgs, prompt};
 use crate::cli::{Exit, print_error};
 use crate::config::is_secret_override;
@@ -90,6 +91,18 @@ impl InitArgs {
         self.apply_flags(draft);
         ask(draft, |_| true)?;
         self.write_draft(draft)
+    }
+
+    /// Like [`Self::write_draft`], with any role of outboxd's own in place of the draft's login.
+    pub(super) fn write_with_role(
+        &self,
+        draft: &ConfigDraft,
+        role: Option<&OwnRole>,
+    ) -> Result<Vec<(usize, Setting)>, Exit> {
+        match role {
+            Some(role) => self.write_draft(&role.replace_login(draft)),
+            None => self.write_draft(draft),
+        }
     }
 
     /// Writes the draft. Returns each open question with its line number.

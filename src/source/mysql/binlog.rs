@@ -26,3 +26,5 @@ pub(crate) mod statement;
 pub(crate) mod stream;
 pub(crate) mod table_map;
 mod transaction;
+
+pub(super) use findings::check_access;

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 
+use super::binlog::check_access;
 use super::catalog::{self, CatalogDefault, ColumnDefinition, DataType};
 use super::connection::{Connection, TextRow, literal, quote, quote_table};
 use super::error::MySqlError;
@@ -11,8 +12,8 @@ use super::values::ResultDecoder;
 use crate::model::{ColumnType, Relation, RelationId, TableName};
 use crate::source::DatabaseError;
 use crate::source::table::survey::{
-    ColumnKind, SAMPLE_ROWS, SAMPLE_VALUE_LENGTH, SEARCH_TIMEOUT, SampledRow, ServerClock,
-    SurveyColumn, Surveyor, TableSurvey,
+    ColumnKind, LogAccess, SAMPLE_ROWS, SAMPLE_VALUE_LENGTH, SEARCH_TIMEOUT, SampledRow,
+    ServerClock, SurveyColumn, Surveyor, TableSurvey,
 };
 
 /// The errors of MySQL and of MariaDB for a statement that reached its time limit.
@@ -29,6 +30,13 @@ impl Surveyor for MySqlSurveyor {
     fn log_obstacle(&self) -> Option<&'static str> {
         let is_mariadb = self.connection.server().is_mariadb;
         is_mariadb.then_some("MariaDB's binlog is not supported; connect to a MySQL server")
+    }
+
+    async fn log_access(&self) -> Result<LogAccess, DatabaseError> {
+        Ok(match check_access(&self.connection).await? {
+            Some(_) => LogAccess::Denied,
+            None => LogAccess::Granted,
+        })
     }
 
     async fn list_tables(&self) -> Result<Vec<Relation>, DatabaseError> {

@@ -29,6 +29,9 @@ pub(crate) trait Surveyor: Send + Sync {
         )
     }
 
+    /// Returns what the login may do, as far as the database's log is concerned.
+    async fn log_access(&self) -> Result<LogAccess, DatabaseError>;
+
     /// Lists the user's tables with their columns. `is_key` marks the primary key columns.
     async fn list_tables(&self) -> Result<Vec<Relation>, DatabaseError>;
 
@@ -70,6 +73,15 @@ pub(crate) trait Surveyor: Send + Sync {
     ) -> Result<Option<bool>, DatabaseError> {
         Ok(Some(false))
     }
+}
+
+/// Whether a login may read the database's log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LogAccess {
+    Denied,
+    Granted,
+    /// It may, and can also run `outboxd setup`.
+    Administrator,
 }
 
 /// A row with one entry for each column of its table: `None` if the value is NULL or was not read.

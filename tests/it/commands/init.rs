@@ -2,6 +2,7 @@
 
 mod evidence;
 mod fresh;
+mod own_role;
 mod placeholders;
 mod questions;
 mod rabbitmq;

@@ -201,6 +201,12 @@ async fn table_without_mark_is_read_from_the_binlog_except_on_mariadb() {
 
     let database = Database::create(&Server::shared()).await;
     database.execute(&table).await;
+    let (output, setup) = init(&database, &grants[..1], &[]).await;
+    output.assert_exit(0, &["RELAY_PASSWORD", "outboxd setup"]);
+    assert!(!output.to_string().contains("REPLICATION"), "{output}");
+    let file = std::fs::read_to_string(setup.file.as_ref().unwrap()).unwrap();
+    assert!(file.contains("database.user=outboxd_"), "{file}");
+
     let (output, mut setup) = init(&database, &grants, &[]).await;
     output.assert_exit(0, &["reads the binlog"]);
     let offsets = format!("offset.storage.topic={}-offsets", database.name);

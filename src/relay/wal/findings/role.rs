@@ -5,7 +5,7 @@ use postgres_protocol::escape::escape_identifier;
 use super::alteration::{create_with_setup, is_created_on_startup};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::sql;
+use crate::model::{advice, sql};
 use crate::source::postgres::{
     Facts, PublicationAutocreate, RoleFacts, SnapshotMode, SourceOptions, publication_addition,
 };
@@ -15,8 +15,7 @@ use crate::source::table::{OutboxFacts, RowSecurity};
 pub(super) fn findings(facts: &Facts, config: &PostgresSettings) -> Vec<Finding> {
     let source = &config.source;
     let role = facts.role.as_ref();
-    let mut findings =
-        Vec::from_iter(role.and_then(|role| check_replication(role, facts.server.on_rds)));
+    let mut findings = Vec::from_iter(role.and_then(|role| check_replication(role, facts)));
 
     let name = role.map_or(&source.user, |role| &role.name);
     for outbox in &facts.stream.tables {
@@ -48,22 +47,30 @@ pub(super) fn check_publishing(facts: &Facts, config: &PostgresSettings) -> Opti
     creation.or_else(|| check_publication_addition(role, facts, &config.source))
 }
 
-fn check_replication(role: &RoleFacts, on_rds: bool) -> Option<Finding> {
+fn check_replication(role: &RoleFacts, facts: &Facts) -> Option<Finding> {
     if role.superuser || role.replication {
         return None;
     }
+
     let name = escape_identifier(&role.name);
-    Some(Finding::error(
-        format!(
-            "Role {} lacks the REPLICATION attribute, which is required to read the WAL.",
-            role.name
-        ),
-        sql(if on_rds {
-            format!("GRANT rds_replication TO {name};")
-        } else {
-            format!("ALTER ROLE {name} REPLICATION;")
-        }),
-    ))
+    let owns_outbox = facts.stream.tables.iter().any(|outbox| outbox.owned);
+    let fix = if owns_outbox && facts.stream.slot.is_none() {
+        advice(
+            "it owns the outbox, so it is probably the application's, which should not read every change on the \
+             server; name a new role in database.user and database.password, and create it with \
+             `outboxd setup FILE --apply --as postgres://ADMIN@HOST:PORT`",
+        )
+    } else if facts.server.on_rds {
+        sql(format!("GRANT rds_replication TO {name};"))
+    } else {
+        sql(format!("ALTER ROLE {name} REPLICATION;"))
+    };
+
+    let message = format!(
+        "Role {} lacks the REPLICATION attribute, which is required to read the WAL.",
+        role.name
+    );
+    Some(Finding::error(message, fix))
 }
 
 /// Checks read access. Streaming needs no table privileges, but reading existing rows does.
@@ -227,6 +234,17 @@ mod tests {
             statements(&facts, &config).first().map(String::as_str),
             Some(r#"GRANT rds_replication TO "relay";"#)
         );
+    }
+
+    #[test]
+    fn applications_role_is_not_advised_to_replicate() {
+        let mut facts = samples::facts();
+        facts.role.as_mut().unwrap().replication = false;
+        facts.stream.slot = None;
+        facts.stream.tables[0].owned = true;
+
+        let findings = findings(&facts, &samples::config());
+        samples::assert_single_finding(&findings, Severity::Error, &["name a new role"]);
     }
 
     #[test]

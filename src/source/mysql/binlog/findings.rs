@@ -174,7 +174,7 @@ pub(super) async fn check_log_bin(connection: &Connection) -> Result<Option<Bypa
 }
 
 /// Returns the reason why this account cannot read this server's binlog at all, if there is one.
-pub(super) async fn check_access(connection: &Connection) -> Result<Option<Finding>, MySqlError> {
+pub(crate) async fn check_access(connection: &Connection) -> Result<Option<Finding>, MySqlError> {
     if let Some(refusal) = check_product(connection.server()) {
         return Ok(Some(refusal));
     }

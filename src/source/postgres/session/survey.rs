@@ -14,7 +14,8 @@ use crate::source::postgres::Database;
 use crate::source::postgres::database::format_sql_target;
 use crate::source::postgres::write_order::IS_SEQUENCE;
 use crate::source::table::survey::{
-    ColumnKind, SAMPLE_ROWS, SAMPLE_VALUE_LENGTH, SampledRow, SurveyColumn, Surveyor, TableSurvey,
+    ColumnKind, LogAccess, SAMPLE_ROWS, SAMPLE_VALUE_LENGTH, SampledRow, SurveyColumn, Surveyor,
+    TableSurvey,
 };
 
 const DESCRIBING: &str = "inspecting the outbox table";
@@ -52,6 +53,14 @@ const PARTITIONING_QUERY: &str =
 impl Surveyor for Database {
     fn is_pooled(&self) -> bool {
         self.has_shared_backend()
+    }
+
+    async fn log_access(&self) -> Result<LogAccess, DatabaseError> {
+        Ok(match self.role_facts(None).await? {
+            Some(role) if role.superuser => LogAccess::Administrator,
+            Some(role) if role.replication => LogAccess::Granted,
+            _ => LogAccess::Denied,
+        })
     }
 
     async fn list_tables(&self) -> Result<Vec<Relation>, DatabaseError> {

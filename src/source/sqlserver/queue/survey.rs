@@ -17,14 +17,28 @@ use crate::source::DatabaseError;
 use crate::source::advisory::Advisory;
 use crate::source::sqlserver::{Session, SqlServerError, row_to_text};
 use crate::source::table::survey::{
-    ColumnKind, SAMPLE_ROWS, SAMPLE_VALUE_LENGTH, SEARCH_TIMEOUT, SampledRow, ServerClock,
-    SurveyColumn, Surveyor, TableSurvey,
+    ColumnKind, LogAccess, SAMPLE_ROWS, SAMPLE_VALUE_LENGTH, SEARCH_TIMEOUT, SampledRow,
+    ServerClock, SurveyColumn, Surveyor, TableSurvey,
 };
 
 const OPERATION: &str = "sampling the outbox table";
 
 #[async_trait(?Send)]
 impl Surveyor for Database {
+    async fn log_access(&self) -> Result<LogAccess, DatabaseError> {
+        let sql = "SELECT HAS_PERMS_BY_NAME(QUOTENAME(DB_NAME()), 'DATABASE', 'CONTROL'), HAS_PERMS_BY_NAME(@P1, 'OBJECT', 'SELECT')";
+        let rows = query_catalog(&self.session, sql, "[cdc].[change_tables]").await?;
+        let row = rows.first().map(Vec::as_slice).unwrap_or_default();
+
+        Ok(if text(row, 0) == "1" {
+            LogAccess::Administrator
+        } else if text(row, 1) == "1" {
+            LogAccess::Granted
+        } else {
+            LogAccess::Denied
+        })
+    }
+
     async fn list_tables(&self) -> Result<Vec<Relation>, DatabaseError> {
         let mut columns: HashMap<RelationId, Vec<Column>> = HashMap::new();
         for column in all_columns(&self.session).await? {
