@@ -128,9 +128,9 @@ enum Command {
     /// repeated up to five times in search of rare events and states. Nothing is inferred from
     /// masked values on SQL Server. No other command accepts the file while it has a line to set.
     ///
-    /// Exit codes: 0 FILE written and `run` can start; 1 database unreachable, or `run` would not
-    /// deliver immediately; 2 invalid usage, unsupported table, or FILE already exists; 3 FILE
-    /// written, but lines must be set or errors fixed first.
+    /// Exit codes: 0 FILE written, and `run` can start after the printed steps; 1 database unreachable, or
+    /// `run` would not deliver immediately; 2 invalid usage, unsupported table, or FILE already exists;
+    /// 3 FILE written, but lines must be set or errors fixed first.
     Init(init::InitArgs),
     /// Deliver outbox events until stopped by SIGTERM or Ctrl-C.
     Run(run::RunArgs),
@@ -139,8 +139,9 @@ enum Command {
     /// Also prints the problems of the running instance, if it responds. This command is read-only.
     ///
     /// Exit codes: 0 `run` can start, possibly with warnings; 1 `run` would start, but would not
-    /// deliver immediately, or its first start would change Debezium's deletes, or the running instance
-    /// has a problem that pages; 2 invalid configuration; 3 `run` would fail to start.
+    /// deliver immediately, or its first start would change Debezium's deletes, or the slot contradicts
+    /// slot.failover, or the running instance has a problem that pages; 2 invalid configuration; 3 `run`
+    /// would fail to start.
     Check(check::CheckArgs),
     /// Show how each configuration property is interpreted, and any differences from Debezium.
     ///

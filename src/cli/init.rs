@@ -223,7 +223,6 @@ impl InitArgs {
         });
         let draft = self.draft_new_table(url, mode, is_pooled);
         let role = self.choose_role(url, &config, &*surveyor, mode).await;
-        let role = role.map_err(database_error)?;
         self.write_with_role(&draft, role.as_ref())?;
         print_line(&format_args!(
             "No outbox table found in database {}. Wrote {} for {}, which must be created first:\n",
@@ -348,7 +347,6 @@ impl InitArgs {
         let completion = self.complete_messages(url, &table, topics, &mut draft);
         notes.extend(Box::pin(completion).await?);
         let role = self.choose_role(url, login, surveyor, mode).await;
-        let role = role.map_err(database_error)?;
         let questions = self.write_with_role(&draft, role.as_ref())?;
         let report = report.with_role(role.clone());
         let verb = match (mode, url.dialect) {

@@ -5,7 +5,7 @@ use std::path::Path;
 use secrecy::ExposeSecret;
 
 use super::draft::ConfigDraft;
-use super::own_role::{OwnRole, PASSWORD_OPTION, USER_OPTION};
+use super::own_role::{OwnRole, PASSWORD_OPTION, PASSWORD_VARIABLE, USER_OPTION};
 use super::{InitArgs, Secret, usage_error};
 use crate::cli::Exit;
 use crate::config::{self, ConfigErrors, Connector, Environment};
@@ -14,7 +14,7 @@ use crate::infer::setting::Setting;
 impl InitArgs {
     /// Loads the written file. An error has already been printed.
     pub(super) fn load_file(&self, secret: Secret<'_>) -> Result<Connector, Exit> {
-        self.load(secret, &self.file, &[]).map_err(usage_error)
+        load(&self.file, &[], self.list_variables(secret)).map_err(usage_error)
     }
 
     /// Loads the written file with the draft's login, because a role of outboxd's own does not exist yet.
@@ -34,8 +34,13 @@ impl InitArgs {
         };
         let mut overrides = vec![restore(USER_OPTION)];
         overrides.extend(role.has_password.then(|| restore(PASSWORD_OPTION)));
-        self.load(secret, &self.file, &overrides)
-            .map_err(usage_error)
+
+        // The loader also resolves the references that are overridden.
+        let mut variables = self.list_variables(secret);
+        if std::env::var_os(PASSWORD_VARIABLE).is_none() {
+            variables.push((PASSWORD_VARIABLE.to_owned(), "not chosen yet".to_owned()));
+        }
+        load(&self.file, &overrides, variables).map_err(usage_error)
     }
 
     /// Loads a draft that has not been written yet.
@@ -47,26 +52,33 @@ impl InitArgs {
         let mut overrides = draft.overrides();
         // The loader accepts an empty file only if a prefix is set elsewhere.
         overrides.push("topic.prefix=init".to_owned());
-        self.load(secret, Path::new("/dev/null"), &overrides)
+        load(
+            Path::new("/dev/null"),
+            &overrides,
+            self.list_variables(secret),
+        )
     }
 
-    /// Loads a configuration without `OUTBOXD_*` variables, and with the secrets of the command line.
-    fn load(
-        &self,
-        (variable, secret): Secret<'_>,
-        file: &Path,
-        overrides: &[String],
-    ) -> Result<Connector, ConfigErrors> {
+    /// Returns the environment without `OUTBOXD_*` variables, and with the secrets of the command line.
+    fn list_variables(&self, (variable, secret): Secret<'_>) -> Vec<(String, String)> {
         let process = Environment::from_process();
         let variables = process
             .iter()
             .filter(|(name, _)| !name.starts_with("OUTBOXD_"));
         let destination = self.destination();
-        let environment: Environment = variables
+        variables
             .chain(secret.map(|secret| (variable, secret.expose_secret())))
             .chain(destination.secret().map(|it| (it.variable, it.value)))
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect();
-        Ok(config::load_connector(file, None, overrides, &environment)?.config)
+            .collect()
     }
+}
+
+fn load(
+    file: &Path,
+    overrides: &[String],
+    variables: Vec<(String, String)>,
+) -> Result<Connector, ConfigErrors> {
+    let environment = Environment::from_iter(variables);
+    Ok(config::load_connector(file, None, overrides, &environment)?.config)
 }

@@ -10,7 +10,6 @@ use crate::config::Connector;
 use crate::infer::dialect::SqlFlavour;
 use crate::infer::setting::Setting;
 use crate::model::{HostPort, shell_word};
-use crate::source::DatabaseError;
 use crate::source::postgres::Password;
 use crate::source::sqlserver::SqlServerLogin;
 use crate::source::table::survey::{LogAccess, Surveyor};
@@ -42,7 +41,7 @@ impl InitArgs {
         login: &Connector,
         surveyor: &dyn Surveyor,
         mode: Mode,
-    ) -> Result<Option<OwnRole>, DatabaseError> {
+    ) -> Option<OwnRole> {
         let has_tokens = match login {
             Connector::Postgres(config) => {
                 matches!(config.source.password, Some(Password::Token(_)))
@@ -55,24 +54,25 @@ impl InitArgs {
         // `init` cannot create a cloud identity, and polling needs no more than the application may do.
         let is_login_chosen = has_tokens || mode == Mode::Poll || self.sets(USER_OPTION);
         if is_login_chosen && self.role.is_none() {
-            return Ok(None);
+            return None;
         }
 
-        let access = surveyor.log_access().await?;
+        // If the server does not answer that, the login stays, and its check reports the reason.
+        let access = surveyor.log_access().await.ok();
         let name = match &self.role {
             Some(name) => name.clone(),
-            None if access == LogAccess::Denied => propose_name(&url.database),
-            None => return Ok(None),
+            None if access == Some(LogAccess::Denied) => propose_name(&url.database),
+            None => return None,
         };
 
         let port = url.port.filter(|_| url.dialect == SqlFlavour::Postgres);
-        Ok(Some(OwnRole {
+        Some(OwnRole {
             name,
             has_password: !has_tokens,
             server: port.map(|port| HostPort::new(&url.host, port)),
-            administrator: (access == LogAccess::Administrator && !has_tokens)
+            administrator: (access == Some(LogAccess::Administrator) && !has_tokens)
                 .then(|| url.user.clone()),
-        }))
+        })
     }
 
     fn sets(&self, option: &str) -> bool {

@@ -24,8 +24,8 @@ pub(super) async fn check_production(
                 role.name
             ),
             advice(
-                "name a new role in database.user and database.password, and create it with \
-                 `outboxd setup FILE --apply --as postgres://ADMIN@HOST:PORT`",
+                "name a new role in database.user and database.password, as init does with --role, and create it \
+                 with `outboxd setup FILE --apply --as postgres://ADMIN@HOST:PORT`",
             ),
         ));
     }
