@@ -7,16 +7,19 @@ use std::ops::{Deref, DerefMut};
 use std::time::{Duration, SystemTime};
 
 use super::{ChangeTables, Settings};
-use crate::model::{DatabaseKind, MappingOptions, NameFilter, Predicate, SourceKind, TableName};
+use crate::model::{
+    DatabaseKind, MappingOptions, NameFilter, Predicate, SourceKind, TableName, is_local_host,
+};
 use crate::source::cosmos::CosmosOptions;
 use crate::source::mysql::binlog::columns::ColumnNames;
 use crate::source::mysql::binlog::source::BinlogStart;
 use crate::source::mysql::options::MySqlOptions;
 use crate::source::poll::interface::PollSource;
 use crate::source::poll::{Mapped, Polling};
-use crate::source::postgres::SourceOptions;
-use crate::source::sqlserver::SqlServerOptions;
+use crate::source::postgres::{Password, SourceOptions};
+use crate::source::sqlserver::{SqlServerLogin, SqlServerOptions};
 use crate::source::table::directory::DirectorySource;
+use crate::tls::TlsMode;
 
 /// The configuration of one connector, validated as far as possible without a connection. The
 /// variant depends on the source database.
@@ -190,6 +193,40 @@ impl Connector {
             Self::SqlServer(config) => Some(&config.source.options),
             Self::MySql(config) => Some(&config.source.options),
             Self::Cosmos(_) => None,
+        }
+    }
+
+    /// Returns whether the source is an SQL database on another machine.
+    pub(crate) fn has_remote_tables(&self) -> bool {
+        match self {
+            Self::Postgres(config) => !config.source.is_local(),
+            Self::SqlServer(config) => !is_local_host(&config.source.host),
+            Self::MySql(config) => !is_local_host(&config.source.host),
+            Self::Cosmos(_) => false,
+        }
+    }
+
+    /// Returns the setting that would verify an unverified server, and the option for its CA. SQL Server
+    /// is verified by default, and its own check reports an exception.
+    pub(crate) fn missing_verification(&self) -> Option<(&'static str, &'static str)> {
+        match self {
+            Self::Postgres(config) if !config.source.tls.verifies_server() => {
+                Some(("database.sslmode=verify-full", "database.sslrootcert"))
+            }
+            Self::MySql(config) if config.source.tls.mode < TlsMode::VerifyCa => Some((
+                "database.ssl.mode=verify_identity",
+                "database.ssl.truststore",
+            )),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the connector logs in to an SQL database with a cloud identity's tokens.
+    pub(crate) fn has_token_login(&self) -> bool {
+        match self {
+            Self::Postgres(config) => matches!(config.source.password, Some(Password::Token(_))),
+            Self::SqlServer(config) => matches!(config.source.login, SqlServerLogin::Tokens(_)),
+            Self::MySql(_) | Self::Cosmos(_) => false,
         }
     }
 

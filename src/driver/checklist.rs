@@ -3,43 +3,28 @@
 //! None of them affects delivery, so they never fail `check`, and `run` does not log them. A database on
 //! this machine is taken for a developer's, and gets none.
 
-use crate::config::{Connector, DatabaseTlsOptions};
+use crate::config::Connector;
+use crate::model::advice;
 use crate::model::finding::Finding;
-use crate::model::{advice, is_local_host};
 use crate::source::poll::Keep;
-use crate::tls::TlsMode;
 
 pub(super) fn check_checklist(config: &Connector) -> Vec<Finding> {
-    let verification = match config {
-        Connector::Postgres(config) if !config.source.is_local() => {
-            let is_verified = config.source.tls.verifies_server();
-            (!is_verified).then(|| unverified_server(&DatabaseTlsOptions::POSTGRES))
-        }
-        Connector::MySql(config) if !is_local_host(&config.source.host) => {
-            let is_verified = config.source.tls.mode >= TlsMode::VerifyCa;
-            (!is_verified).then(|| unverified_server(&DatabaseTlsOptions::MYSQL))
-        }
-        // SQL Server is verified by default, and its own check reports an exception.
-        Connector::SqlServer(config) if !is_local_host(&config.source.host) => None,
-        _ => return Vec::new(),
-    };
-    verification
-        .into_iter()
-        .chain(check_deletion(config))
-        .collect()
+    if !config.has_remote_tables() {
+        return Vec::new();
+    }
+
+    let findings = [check_verification(config), check_deletion(config)];
+    findings.into_iter().flatten().collect()
 }
 
-fn unverified_server(options: &DatabaseTlsOptions) -> Finding {
-    let strongest = options.name_mode(TlsMode::VerifyIdentity);
-    Finding::warning(
+fn check_verification(config: &Connector) -> Option<Finding> {
+    let (setting, authority) = config.missing_verification()?;
+    Some(Finding::warning(
         "The database's certificate is not verified, so another server could pose as it.",
         advice(format!(
-            "unless the network is trusted, set {}={}, and name any private CA in {}",
-            options.mode,
-            strongest.unwrap_or_default(),
-            options.authority
+            "unless the network is trusted, set {setting}, and name any private CA in {authority}"
         )),
-    )
+    ))
 }
 
 /// Reports that outboxd deletes no rows. Whether a job does is not visible.

@@ -10,8 +10,6 @@ use crate::config::Connector;
 use crate::infer::dialect::SqlFlavour;
 use crate::infer::setting::Setting;
 use crate::model::{HostPort, shell_word};
-use crate::source::postgres::Password;
-use crate::source::sqlserver::SqlServerLogin;
 use crate::source::table::survey::{LogAccess, Surveyor};
 
 pub(super) const PASSWORD_VARIABLE: &str = "RELAY_PASSWORD";
@@ -42,15 +40,7 @@ impl InitArgs {
         surveyor: &dyn Surveyor,
         mode: Mode,
     ) -> Option<OwnRole> {
-        let has_tokens = match login {
-            Connector::Postgres(config) => {
-                matches!(config.source.password, Some(Password::Token(_)))
-            }
-            Connector::SqlServer(config) => {
-                matches!(config.source.login, SqlServerLogin::Tokens(_))
-            }
-            _ => false,
-        };
+        let has_tokens = login.has_token_login();
         // `init` cannot create a cloud identity, and polling needs no more than the application may do.
         let is_login_chosen = has_tokens || mode == Mode::Poll || self.sets(USER_OPTION);
         if is_login_chosen && self.role.is_none() {
