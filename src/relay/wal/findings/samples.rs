@@ -13,7 +13,7 @@ use crate::source::postgres::{
 use crate::source::table::{CapturedTable, OutboxColumn, OutboxFacts, RowSecurity};
 
 /// Returns the example connector's configuration, with a dedicated role, slot and publication.
-pub(in crate::relay) fn config() -> PostgresSettings {
+pub(crate) fn config() -> PostgresSettings {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("connectors/claims-outbox.json");
     let overrides = [
         "bootstrap.servers=localhost:9092",
