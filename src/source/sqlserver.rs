@@ -16,7 +16,7 @@ mod polling;
 mod queue;
 mod values;
 
-pub use changes::{CaptureInstance, CaptureProgress, ChangeLog, LogPosition};
+pub use changes::{CaptureProgress, ChangeLog, LogPosition};
 pub(crate) use changes::{ChangeTableSession, ChangeTableSource, ResumePoint};
 pub use connection::Session;
 pub use error::SqlServerError;
