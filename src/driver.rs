@@ -20,7 +20,6 @@ mod cosmos;
 mod dead_rows;
 mod interface;
 mod mysql;
-mod pause;
 mod polled;
 mod postgres;
 mod run;
@@ -37,7 +36,6 @@ pub(crate) use check::check_connector;
 pub(crate) use command::{CommandError, Output};
 pub(crate) use dead_rows::DeadRows;
 pub(crate) use interface::{SkipTarget, SourceDriver};
-pub(crate) use pause::store_pause;
 pub(crate) use run::{
     CLOSING_GRACE, ThreadFailure, run_all, run_alone, run_among_others, watch_idle_slot,
 };

@@ -14,16 +14,18 @@ use crate::model::{HostPort, ReplicaAddress, host_name};
 use crate::ops::PauseWriter;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
-const STORE_TIMEOUT: Duration = Duration::from_secs(20);
+/// This includes the wait for the active replica to stop.
+const STORE_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// Creates the callback that stores a pause. It has sessions of its own, like a command.
 pub(super) fn pause_writer(config: &Connector) -> Arc<PauseWriter> {
     let config = config.clone();
-    Arc::new(move |is_paused| {
+    Arc::new(move |order| {
         let write = async {
-            match timeout(STORE_TIMEOUT, driver::store_pause(&config, is_paused)).await {
+            let driver = driver::select(&config);
+            match timeout(STORE_TIMEOUT, driver.share_pause(order)).await {
                 Ok(result) => result.map_err(anyhow::Error::from),
-                Err(_) => Err(anyhow::anyhow!("the store has not responded; try again")),
+                Err(_) => Err(anyhow::anyhow!("the store has not responded")),
             }
         };
         let result = block_on(write).flatten();

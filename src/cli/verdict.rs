@@ -62,9 +62,9 @@ impl InstanceArgs {
         if let Ok((_, body)) = response {
             let address = active.to_string();
             let own = connector_info(config);
-            let is_certain = self.http.is_some() || !active.is_loopback();
-            let mut referred = CommandVerdict::from_overview(&body, &address, &own, is_certain);
-            if !referred.is_unknown() {
+            let mut referred = CommandVerdict::from_overview(&body, &address, &own, true);
+            // From here, that address can lead to another deployment's connector of the same name.
+            if !referred.is_unknown() && referred.source == verdict.source {
                 referred.direct_skips_to(&address);
                 return referred;
             }
@@ -192,6 +192,8 @@ pub(super) struct CommandVerdict {
     pub(super) is_stopped: bool,
     /// The HTTP address of another replica that runs the connector.
     pub(super) other_replica: Option<String>,
+    /// The instance's description of the database.
+    source: String,
     /// `None` unless the active instance has responded.
     pub(super) activity: Option<InstanceActivity>,
 }
@@ -207,6 +209,7 @@ impl CommandVerdict {
             is_reading: false,
             is_stopped: false,
             other_replica: None,
+            source: String::new(),
             activity: None,
         }
     }
@@ -255,6 +258,7 @@ impl CommandVerdict {
             found: Vec::new(),
             described: Vec::new(),
             other_replica: connector.other_replica,
+            source: connector.source,
             doubt,
         }
     }

@@ -2,6 +2,7 @@
 
 mod adopt;
 mod database;
+mod report;
 mod skip;
 mod status;
 mod teardown;
@@ -12,7 +13,7 @@ use async_trait::async_trait;
 
 pub(super) use adopt::{LogTakeover, OffsetReturn};
 pub(super) use database::{ChangeDatabase, LogName};
-pub(super) use status::LogReport;
+pub(super) use report::LogReport;
 
 use super::command::{CommandError, Output};
 use super::dead_rows::DeadRows;
@@ -21,13 +22,13 @@ use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
 use super::takeover::Predecessor;
 use super::teardown::{Inventory, TeardownRequest};
-use crate::model::SlotView;
 use crate::model::finding::Finding;
+use crate::model::{PauseOrder, PauseReach, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::findings::TopicSample;
 use crate::relay::{
     self, Failure, FollowQueue, PeekVisitor, ProcessMode, RunContext, RunFailure, Stop,
-    StoredEvents, StoredGaps, changes,
+    StoredEvents, StoredGaps, changes, store_log_pause,
 };
 
 pub(super) struct ChangeDriver<'c>(pub(super) &'c dyn ChangeDatabase);
@@ -120,6 +121,10 @@ impl SourceDriver for ChangeDriver<'_> {
         status: &ConnectorStatus,
     ) -> Result<String, CommandError> {
         skip::skip(self.0, target, stop, status).await
+    }
+
+    async fn share_pause(&self, order: PauseOrder) -> Result<PauseReach, Failure> {
+        Box::pin(store_log_pause(self.0, order)).await
     }
 
     async fn adopt(&self) -> Result<Predecessor, CommandError> {

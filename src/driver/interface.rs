@@ -13,7 +13,7 @@ use super::takeover::Predecessor;
 use super::teardown::{Inventory, TeardownRequest};
 use crate::config::Settings;
 use crate::model::finding::Finding;
-use crate::model::{SlotName, SlotView};
+use crate::model::{PauseOrder, PauseReach, SlotName, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::findings::{self, GuaranteeReport, TopicSample};
 use crate::relay::{
@@ -87,6 +87,9 @@ pub(crate) trait SourceDriver: Send + Sync {
         stop: &Stop,
         status: &ConnectorStatus,
     ) -> Result<String, CommandError>;
+
+    /// Passes a pause or a resume on to the other replicas, or finds out whether it would miss one.
+    async fn share_pause(&self, order: PauseOrder) -> Result<PauseReach, Failure>;
 
     /// Judges whether the connector can take over from Debezium or a worker. Changes nothing.
     async fn adopt(&self) -> Result<Predecessor, CommandError>;

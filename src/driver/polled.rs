@@ -17,9 +17,9 @@ use super::takeover::Predecessor;
 use super::takeover::worker::{check_destinations, examine_takeover};
 use super::teardown::{Inventory, TeardownRequest};
 use crate::config::PollConfig;
-use crate::model::SlotView;
 use crate::model::TableName;
 use crate::model::finding::{Finding, Severity};
+use crate::model::{PauseOrder, PauseReach, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::changes::{
     ChangeConfig, check_abandoned_position, warn_about_abandoned_position,
@@ -27,7 +27,7 @@ use crate::relay::changes::{
 use crate::relay::findings::{TopicSample, check_with_sink};
 use crate::relay::{
     self, Failure, FollowQueue, Guarantee, PeekVisitor, PolledOutboxes, ProcessMode, RunContext,
-    RunFailure, Stop, StoredEvents,
+    RunFailure, Stop, StoredEvents, judge_polled_pause,
 };
 
 /// The time for which `adopt` searches a table for stranded rows. Its verdict needs all of them.
@@ -216,6 +216,10 @@ impl SourceDriver for PolledDriver<'_> {
         let rows = self.dead_rows().await?;
         rows.discard_one(id, target.table.as_deref(), &target.reason)
             .await
+    }
+
+    async fn share_pause(&self, order: PauseOrder) -> Result<PauseReach, Failure> {
+        Box::pin(judge_polled_pause(self.config, order)).await
     }
 
     async fn adopt(&self) -> Result<Predecessor, CommandError> {

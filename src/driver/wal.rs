@@ -25,12 +25,12 @@ use super::takeover::Predecessor;
 use super::teardown::{Inventory, TeardownRequest};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{SlotName, SlotView};
+use crate::model::{PauseOrder, PauseReach, SlotName, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::findings::TopicSample;
 use crate::relay::{
     self, Failure, FollowQueue, Guarantee, PeekVisitor, ProcessMode, RunContext, RunFailure, Stop,
-    StoredEvents, StoredGaps,
+    StoredEvents, StoredGaps, store_wal_pause,
 };
 
 pub(super) struct WalDriver<'c>(pub(super) &'c PostgresSettings);
@@ -115,6 +115,10 @@ impl SourceDriver for WalDriver<'_> {
         status: &ConnectorStatus,
     ) -> Result<String, CommandError> {
         skip::skip(self.0, target, stop, status).await
+    }
+
+    async fn share_pause(&self, order: PauseOrder) -> Result<PauseReach, Failure> {
+        Box::pin(store_wal_pause(self.0, order)).await
     }
 
     async fn adopt(&self) -> Result<Predecessor, CommandError> {

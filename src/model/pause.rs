@@ -1,5 +1,7 @@
 //! The last request to pause or resume a connector, as its replicas share it through the store.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::clock;
@@ -13,6 +15,9 @@ pub(crate) struct PauseRequest {
 }
 
 impl PauseRequest {
+    /// The interval at which a paused replica looks for a resume.
+    pub(crate) const RESUME_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
     /// Returns a request that follows the stored one, even if another replica's clock is ahead.
     pub(crate) fn after(stored: Option<Self>, is_paused: bool) -> Self {
         let now = u64::try_from(clock::unix_time().as_millis()).unwrap_or_default();
@@ -24,12 +29,30 @@ impl PauseRequest {
     }
 }
 
-/// The replicas that a request reaches.
+/// What a replica has been asked to do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PauseOrder {
+    /// Pause, at the replica that has the source.
+    PauseActive,
+    /// Pause, while another replica may have the source.
+    PauseInactive,
+    Resume,
+}
+
+impl PauseOrder {
+    pub(crate) fn is_pause(self) -> bool {
+        self != Self::Resume
+    }
+}
+
+/// How far a request has reached the other replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PauseReach {
-    /// All, because it has been stored.
+    /// It is stored, and no other replica delivers against it.
     Stored(PauseRequest),
-    /// The connector has no store, and the database shows no other replica.
+    /// It is stored, but another replica has not given the source up in time.
+    NotObeyed(PauseRequest),
+    /// It concerns only this process, because there is no store and no other replica.
     OnlyReplica,
     /// The connector has no store, so another replica would go on delivering.
     MissesReplica,

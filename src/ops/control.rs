@@ -6,10 +6,10 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::model::{PauseReach, PauseRequest};
+use crate::model::{PauseOrder, PauseReach, PauseRequest};
 
-/// A blocking callback that stores a pause (`true`) or a resume, or returns why it could not.
-pub(crate) type PauseWriter = dyn Fn(bool) -> Result<PauseReach, String> + Send + Sync;
+/// A blocking callback that stores a pause or a resume, or returns why it could not.
+pub(crate) type PauseWriter = dyn Fn(PauseOrder) -> Result<PauseReach, String> + Send + Sync;
 
 /// The desired state of a connector. The relay compares it with the state that it last applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -45,10 +45,6 @@ impl Control {
 
     pub(super) fn has_applied_request(&self) -> bool {
         self.applied.lock().is_some()
-    }
-
-    pub(super) async fn wait_for_pause(&self) {
-        let _ = self.state.subscribe().wait_for(|state| state.paused).await;
     }
 
     pub(super) fn restart(&self) {

@@ -201,7 +201,8 @@ impl ConnectorStatus {
         }
     }
 
-    /// Checks that the connector is delivering, or is on standby and has reached its brokers.
+    /// Checks that the connector is delivering, or is on standby and has reached its brokers. A pause counts
+    /// too, because a new replica starts paused, and a rollout would never finish.
     pub(super) fn ready_to_take_over(&self, now: Instant) -> ConnectorState {
         let problem = self.health().standby_problem().clone();
         match (self.health().state(), problem) {
@@ -209,6 +210,7 @@ impl ConnectorStatus {
                 let detail = format!("on standby, but unable to deliver: {problem}");
                 self.state(Err(Runbook::refer(Problem { detail, ..problem })))
             }
+            (ConnectorHealthState::Paused, _) => self.live(now),
             _ => self.ready_or_standby(now),
         }
     }

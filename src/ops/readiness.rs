@@ -86,13 +86,11 @@ mod tests {
         health.ok
     }
 
-    const NOT_WORKING: [&str; 6] = [
-        "cut off", "degraded", "waiting", "failed", "paused", "starting",
-    ];
+    const NOT_WORKING: [&str; 5] = ["cut off", "degraded", "waiting", "failed", "starting"];
 
     #[test]
     fn one_working_connector_is_enough_for_any() {
-        for working in ["streaming", "standby"] {
+        for working in ["streaming", "standby", "paused"] {
             let states = [&NOT_WORKING[..], &[working]].concat();
             assert!(is_ready("connectors=any", &states), "{working}");
             for query in ["", "connectors=all", "standbyok=true"] {

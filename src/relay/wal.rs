@@ -106,7 +106,7 @@ pub(crate) use situation::{OlderRows, Slot};
 pub(crate) use skip::skip;
 pub(crate) use skip_state::SkipChoice;
 pub use skip_state::SkipRequest;
-pub(crate) use slot_guard::find_slot_owner;
+pub(crate) use slot_guard::{belongs_to_another, find_slot_owner};
 pub(crate) use standby_lag::check_standby_lag;
 pub(crate) use stored_rows::check_existing_rows;
 pub(crate) use survey::Survey;

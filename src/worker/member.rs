@@ -206,7 +206,7 @@ impl Launcher {
         obstacle: Option<&Problem>,
     ) {
         let is_paused = match &member.task {
-            // A file's connector is paused in this process only.
+            // A file's connector has no target state in the config topic.
             Some(task) if member.version.is_none() => task.status.desired_state().paused,
             Some(task) if obstacle.is_some() && task.status.desired_state().paused => true,
             _ => member.target == TargetState::Paused,
@@ -217,6 +217,8 @@ impl Launcher {
         }
         let Some(task) = &member.task else { return };
         match (&task.mode, obstacle) {
+            // Its relay may have applied a stored request since the state was read.
+            (Mode::Run, _) if member.version.is_none() => {}
             (Mode::Run, _) => task.status.request_pause(is_paused),
             (Mode::Elsewhere | Mode::Reserved, _) if member.target == TargetState::Paused => {
                 task.status.set_paused();

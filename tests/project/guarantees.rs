@@ -18,6 +18,14 @@ const SCENARIOS_BY_ROW: &[(&str, &[&str])] = &[
     ("broker is unavailable", &["broker_is_away"]),
     ("second process", &["file_is_copied"]),
     (
+        "paused at a standby",
+        &[
+            "pause_reaches_every_replica",
+            "pause_reaches_every_replica_through_a_topic",
+        ],
+    ),
+    ("pause a polling", &["standby_answers_for_the_connector"]),
+    (
         "snapshot is interrupted",
         &[
             "snapshot_is_interrupted",

@@ -3,51 +3,12 @@
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::ChangeDatabase;
+use super::{ChangeDatabase, LogReport};
 use crate::driver::status::{
-    Details, Field, GapStatus, PendingEvents, Remark, SourceBacklog, Summary, UnsentRows, causes_of,
+    Details, Field, GapStatus, Remark, SourceBacklog, Summary, UnsentRows, causes_of,
 };
 use crate::relay::changes::{ChangeStatus, count_unsent_rows};
 use crate::relay::{Failure, GapList, StoredGaps};
-
-/// What a database reports about its log, and about the connector's progress in it.
-pub(crate) struct LogReport {
-    pub(crate) state: ChangeStatus,
-    pub(crate) pending: PendingEvents,
-    pub(crate) fields: Vec<Field>,
-    /// The database's own keys of the JSON form.
-    pub(crate) json: Value,
-}
-
-impl LogReport {
-    /// Starts a report without fields. The source stops counting pending events at `max_count`.
-    pub(in crate::driver) fn new(state: ChangeStatus, max_count: u64, json: Value) -> Self {
-        Self {
-            pending: PendingEvents::new(state.pending, state.pending >= Some(max_count)),
-            state,
-            fields: Vec::new(),
-            json,
-        }
-    }
-
-    pub(in crate::driver) fn reader_field(&self) -> Field {
-        let reader = match self.state.is_claimed {
-            Some(true) => "an outboxd instance",
-            Some(false) => "none",
-            None => "unknown",
-        };
-        Field::new("read by", reader)
-    }
-
-    pub(in crate::driver) fn delivered_field(&self) -> Field {
-        let delivered = match &self.state.position {
-            Some(_) if self.state.is_snapshot_due => "an unfinished snapshot".to_owned(),
-            Some(position) => format!("up to {position}"),
-            None => "nothing yet".to_owned(),
-        };
-        Field::new("delivered", delivered)
-    }
-}
 
 /// Scripts depend on the JSON form: keys may be added but never renamed. Unknown values are null.
 #[derive(Serialize)]

@@ -87,7 +87,7 @@ async fn set_target(state: &AppState, name: &str, target: TargetState) -> ApiRes
 fn to_api_error(failure: PauseFailure) -> ApiError {
     let status = match failure {
         PauseFailure::MissesReplica => StatusCode::CONFLICT,
-        PauseFailure::NotStored(_) | PauseFailure::NotStopped => StatusCode::SERVICE_UNAVAILABLE,
+        PauseFailure::NotStored(_) | PauseFailure::NotObeyed => StatusCode::SERVICE_UNAVAILABLE,
     };
     ApiError(status, failure.to_string())
 }

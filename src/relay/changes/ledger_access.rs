@@ -73,6 +73,11 @@ impl<'c> LedgerAccess<'c> {
         Ok(true)
     }
 
+    /// Returns whether an instance reads the log.
+    pub(in crate::relay) async fn is_claimed(&mut self) -> Result<bool, Failure> {
+        Ok(self.session.is_claimed().await?)
+    }
+
     pub(in crate::relay) async fn read_pause(&mut self) -> Result<Option<PauseRequest>, Failure> {
         Ok(self.store.read_closures(&mut *self.session).await?.pause)
     }

@@ -35,11 +35,10 @@ use super::findings::SchemaGuard;
 use crate::clock;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{ErrorChain, Problem, scale_check_interval};
+use crate::model::{ErrorChain, PauseRequest, Problem, scale_check_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::PreflightError;
 use crate::relay::gaps::wal::Gaps;
-use crate::relay::pause::PAUSED_INTERVAL;
 use crate::source::postgres::{Server, SlotSession, SourceError};
 
 /// The interval between full checks.
@@ -239,7 +238,7 @@ impl MonitorTask {
                     // Another replica may have been asked to resume.
                     let is_paused =
                         self.status.desired_state().paused && self.status.follows_stored_pause();
-                    if is_paused && clock::elapsed(checked_at) >= PAUSED_INTERVAL {
+                    if is_paused && clock::elapsed(checked_at) >= PauseRequest::RESUME_CHECK_INTERVAL {
                         checks.reset_immediately();
                     }
                 }

@@ -95,7 +95,7 @@ pub(crate) fn check_slot_owner(owner: &SlotOwner, config: &PostgresSettings) -> 
 }
 
 /// Returns whether the slot's reader or else its record is that of another connector.
-pub(super) fn belongs_to_another(owner: &SlotOwner, config: &PostgresSettings) -> bool {
+pub(crate) fn belongs_to_another(owner: &SlotOwner, config: &PostgresSettings) -> bool {
     let own = config.identity();
     let recorded = owner.recorded.as_ref().map(|(recorded, _)| recorded);
     let other = owner.reader.as_ref().or(recorded);

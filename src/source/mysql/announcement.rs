@@ -80,18 +80,14 @@ pub(super) async fn read_connector(
     Ok(bytes.and_then(|bytes| ConnectorIdentity::from_bytes(&bytes)))
 }
 
-/// Publishes the address of this process, if it has one.
-pub(super) async fn publish_address(connection: &Connection) -> Result<(), MySqlError> {
-    match ReplicaAddress::own() {
-        Some(address) => ADDRESS.publish(connection, address.as_bytes()).await,
-        None => Ok(()),
+/// Publishes the address of this process, if it has one. Nothing depends on it, so a failure is ignored.
+pub(super) async fn publish_address(connection: &Connection) {
+    if let Some(address) = ReplicaAddress::own() {
+        let _ = ADDRESS.publish(connection, address.as_bytes()).await;
     }
 }
 
-pub(super) async fn read_address(
-    connection: &Connection,
-    session: u64,
-) -> Result<Option<ReplicaAddress>, MySqlError> {
-    let bytes = ADDRESS.read(connection, session).await?;
-    Ok(bytes.and_then(|bytes| ReplicaAddress::parse(&bytes)))
+pub(super) async fn read_address(connection: &Connection, session: u64) -> Option<ReplicaAddress> {
+    let bytes = ADDRESS.read(connection, session).await.ok()??;
+    ReplicaAddress::parse(&bytes)
 }

@@ -228,9 +228,10 @@ async fn misconfigured_connectors_do_not_block_a_rollout() {
     database.wait_until_confirmed().await;
     wait_for_pod_status(&new, 200).await;
 
-    // Without its only working connector, the pod is not ready.
+    // A rollout finishes during a pause.
     new.send_control("pause").await;
-    wait_for_pod_status(&new, 503).await;
+    let body = wait_for_pod_status(&replica().spawn(), 200).await;
+    assert!(!body.contains(r#""state":"streaming""#), "{body}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

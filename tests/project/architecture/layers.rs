@@ -75,7 +75,13 @@ const ALLOWED_IMPORTS: [(&str, &[&str]); 21] = [
 /// The layers of `relay`, highest first. A submodule may import only from lower layers.
 const RELAY_LAYERS: [&[&str]; 11] = [
     &["run", "findings", "planned", "row_skip"],
-    &["cleanup", "gaps::resolve", "sampler", "skip_records"],
+    &[
+        "cleanup",
+        "gaps::resolve",
+        "pause",
+        "sampler",
+        "skip_records",
+    ],
     &["audit"],
     &["replay"],
     &["wal", "poll", "changes"],

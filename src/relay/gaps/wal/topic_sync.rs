@@ -110,7 +110,7 @@ impl Gaps {
         let status = &self.0.status;
         if status.follows_stored_pause() {
             let state = self.store().read(database).await?;
-            status.notice_stored_pause(state.stored.gaps.pause);
+            status.apply_stored_pause(state.stored.gaps.pause);
         }
         Ok(())
     }

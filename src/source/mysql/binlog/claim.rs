@@ -57,7 +57,7 @@ impl Claim {
             return Ok(None);
         }
         // The address and the identity are visible before the lock is, and the timeouts apply before it is held.
-        announcement::publish_address(connection).await?;
+        announcement::publish_address(connection).await;
         let (lock, seconds) = (lock_name(source), IDLE_TIMEOUT.as_secs());
         let identity = identity_lock(source, "CONNECTION_ID()");
         let sql = format!(

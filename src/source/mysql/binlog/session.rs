@@ -110,7 +110,7 @@ impl BinlogSession {
         }
 
         self.holder_address = match holder {
-            Some(holder) => announcement::read_address(connection, holder.0).await?,
+            Some(holder) => announcement::read_address(connection, holder.0).await,
             None => None,
         };
 

@@ -12,7 +12,8 @@ impl Database {
     /// See [`PollSession::identify`](crate::source::poll::interface::PollSession::identify).
     pub(in crate::source::mysql) async fn identify(&self, own: &ConnectorIdentity) -> Result<()> {
         announcement::publish_connector(&self.connection, own).await?;
-        announcement::publish_address(&self.connection).await
+        announcement::publish_address(&self.connection).await;
+        Ok(())
     }
 
     /// Returns the sessions that poll a table, each with the number of its parts.
@@ -48,7 +49,7 @@ impl Database {
 
             let mut address = None;
             if has_claim {
-                address = announcement::read_address(&self.connection, session).await?;
+                address = announcement::read_address(&self.connection, session).await;
             }
             peers.push(Peer {
                 location: format!("connection {session}"),

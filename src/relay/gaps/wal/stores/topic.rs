@@ -369,6 +369,7 @@ impl StateTopic<'_> {
         let slot = &self.config.source.slot;
         let mut inherited = Stored::parse(Some(text), slot);
         inherited.owner = None;
+        inherited.gaps.pause = None;
         inherited.write_into("", slot)
     }
 
