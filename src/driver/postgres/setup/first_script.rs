@@ -6,7 +6,7 @@
 
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
-use super::slot::{create_slot_sql, has_rows_sql};
+use super::slot::{create_slot_sql, has_rows_sql, supports_failover};
 use super::statements::{plan_new_publication, resolve_tables};
 use super::step::{SetupStep, StepKind};
 use crate::config::PostgresSettings;
@@ -108,7 +108,17 @@ fn recorded_slot_sql(
         config.identity()
     );
 
-    let creation = create_slot_sql(facts, config).replacen("SELECT", "PERFORM", 1);
+    let perform =
+        |is_supported| create_slot_sql(config, is_supported).replacen("SELECT", "PERFORM", 1);
+    let creation = if facts.is_none() && source.failover {
+        format!(
+            "IF current_setting('server_version_num')::int >= 170000 THEN\n{}\nELSE\n{}\nEND IF;",
+            perform(true),
+            perform(false)
+        )
+    } else {
+        perform(supports_failover(facts))
+    };
     let mut creation = format!(
         "{}\n  IF NOT FOUND THEN RETURN; END IF;",
         creation.replace('\n', "\n  ")

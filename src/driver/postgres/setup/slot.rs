@@ -98,7 +98,7 @@ fn plan_slot_and_marker(
     let exists = facts.is_some_and(|facts| facts.stream.slot.is_some());
     let mut slot = step(
         format!("replication slot {name}"),
-        (!exists).then(|| create_slot_sql(facts, config)),
+        (!exists).then(|| create_slot_sql(config, supports_failover(facts))),
     );
     if config.source.snapshot != SnapshotMode::NoData && !tables.is_empty() {
         slot.sql = slot
@@ -117,7 +117,7 @@ fn plan_slot_and_marker(
 }
 
 /// Returns a query that creates the slot if it does not exist.
-pub(super) fn create_slot_sql(facts: Option<&Facts>, config: &PostgresSettings) -> String {
+pub(super) fn create_slot_sql(config: &PostgresSettings, supports_failover: bool) -> String {
     let name = &config.source.slot;
     // During a first start, `outboxd run` has this lock or a holding slot, and creates the slot itself.
     let lock_condition = format!(
@@ -129,11 +129,14 @@ pub(super) fn create_slot_sql(facts: Option<&Facts>, config: &PostgresSettings) 
     let sql = extract_statement(SLOT_SQL, "SELECT pg_create_logical_replication_slot")
         .replace("'claims_outbox_slot'", &escape_literal(name.as_str()))
         .replacen("WHERE ", &lock_condition, 1);
-    let has_failover = facts.is_some_and(|facts| facts.server.major_version() >= 17);
-    match config.source.failover && has_failover {
-        true => sql.replacen("'pgoutput')", "'pgoutput', false, false, true)", 1),
-        false => sql,
+    if config.source.failover && supports_failover {
+        return sql.replacen("'pgoutput')", "'pgoutput', false, false, true)", 1);
     }
+    sql
+}
+
+pub(super) fn supports_failover(facts: Option<&Facts>) -> bool {
+    facts.is_some_and(|facts| facts.server.major_version() >= 17)
 }
 
 /// Wraps `create_sql` so that the slot is kept only if the tables are empty.
