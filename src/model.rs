@@ -120,7 +120,7 @@ pub(crate) use name_list::{MAX_LISTED_NAMES, list_names};
 pub use outbox::Outbox;
 pub(crate) use partitioner::Partitioner;
 pub use pattern_list::{NameFilter, PatternList, PatternListError};
-pub(crate) use pause::{PauseReach, PauseRequest};
+pub(crate) use pause::{PauseOrder, PauseReach, PauseRequest};
 pub(crate) use problem::{Cause, Problem, ProblemSeverity};
 pub(crate) use properties::{MessageProperty, Properties};
 pub(crate) use quantity::{format_age, quantity};

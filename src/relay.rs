@@ -63,7 +63,7 @@ pub(crate) use gaps::wal::{
 };
 pub use offsets::OffsetLookup;
 pub(crate) use offsets::{find as find_offset, return_offset, worker_offset};
-pub(crate) use pause::{store_log_pause, store_wal_pause};
+pub(crate) use pause::{judge_polled_pause, store_log_pause, store_wal_pause};
 pub use planned::PlannedTable;
 pub(crate) use poll::{
     BacklogReport, PolledOutboxes, TableGuard, check_polled_tables, check_with_backlogs,

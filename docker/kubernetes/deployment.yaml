@@ -59,7 +59,7 @@ spec:
             timeoutSeconds: 5
           resources:
             # The limit fits ten connectors with the default outboxd.memory.budget.bytes, even if the
-            # broker is unavailable. See "Memory" in docs/operate/deploy.md.
+            # broker is unavailable. See "Memory" in docs/operate/sizing.md.
             requests: {cpu: 100m, memory: 64Mi}
             limits: {memory: 192Mi}
           securityContext:

@@ -3,7 +3,7 @@
 #   kubectl create secret generic outboxd-database --from-literal=password=...
 #   kubectl apply -k docker/kubernetes
 #
-# See docs/operate/deploy.md for the settings to change first. The secret is not generated here, because
+# See docs/operate/platforms.md for the settings to change first. The secret is not generated here, because
 # every apply would overwrite the password with a placeholder.
 #
 # To search and pause from outside the pod, create the HTTP token:

@@ -138,7 +138,7 @@ mod tests {
                 "https://wiki.example/ops/poison-event.md#dead-rows",
                 Some("poison-event.md#dead-rows"),
             ),
-            ("docs/runbooks/none.md", None),
+            ("runbooks/none.md", None),
         ] {
             assert_eq!(link(name).as_deref(), expected, "{name}");
         }

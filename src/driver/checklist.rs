@@ -58,7 +58,7 @@ mod tests {
     const GROWING: &str = "deletes no delivered rows";
 
     fn findings_for(class: &str, options: &str) -> Vec<Finding> {
-        let common = "name=shop database.user=relay database.password=x database.dbname=shop \
+        let common = "name=shop topic.prefix=shop database.user=relay database.password=x database.dbname=shop \
             table.include.list=shop.outbox outboxd.message.topic=events outboxd.message.value=payload \
             outboxd.message.key=aggregate_id outboxd.message.id=id bootstrap.servers=kafka:9092";
         let text = format!("connector.class={class} {common} {options}");

@@ -23,7 +23,7 @@ pub fn assert_bounded(idle_kib: u64, peak_kib: u64) {
 }
 
 /// The memory of an idle process, and the overhead of each connector, according to
-/// docs/operate/deploy.md.
+/// docs/operate/sizing.md.
 pub const PROCESS_MIB: u64 = 32;
 pub const CONNECTOR_MIB: u64 = 8;
 

@@ -90,7 +90,7 @@ terminationGracePeriodSeconds: 30
 # Memory for the events of all connectors. If null, outboxd's default applies.
 memoryBudgetMiB: null
 # Unless you set limits.memory, it is calculated from the budget and the number of connectors (see
-# "Memory" in docs/operate/deploy.md, which also gives the cost of many topics), and is at least
+# "Memory" in docs/operate/sizing.md, which also gives the cost of many topics), and is at least
 # requests.memory. Set it to null for no limit. A limit below one of these requests lowers that request.
 resources:
   requests: {cpu: 100m, memory: 64Mi}

@@ -96,7 +96,7 @@ async fn soft_limit_is_raised_and_hard_limit_is_named() {
     assert_eq!(outboxd.get("/health/live").await.0, 200);
 }
 
-/// Prints the figures for docs/operate/deploy.md; run it with `--show-output`.
+/// Prints the figures for docs/operate/sizing.md; run it with `--show-output`.
 #[tokio::test(flavor = "multi_thread")]
 async fn sixty_connectors_deliver_with_a_soft_limit_of_1024() {
     const CONNECTORS: usize = 60;

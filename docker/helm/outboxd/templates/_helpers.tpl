@@ -56,7 +56,7 @@ labels: {{- include "outboxd.labels" . | nindent 2 }}
 {{- end -}}
 
 {{/*
-The container's resources. The default memory limit follows the formula in docs/operate/deploy.md. It counts
+The container's resources. The default memory limit follows the formula in docs/operate/sizing.md. It counts
 at least ten connectors, which leaves a small release room for audits and cleanup. Kubernetes rejects
 a request above its limit, so the chart's own value gives way to the user's.
 */}}

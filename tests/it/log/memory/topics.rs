@@ -13,7 +13,7 @@ use crate::support::proxy::{Fault, Framing, Proxy};
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{WAIT_TIMEOUT, topic};
 
-/// The cost of a topic and of each of its partitions, according to docs/operate/deploy.md.
+/// The cost of a topic and of each of its partitions, according to docs/operate/sizing.md.
 const TOPIC_KIB: u64 = 64;
 const PARTITION_KIB: u64 = 8;
 /// The part of that cost which a connector's own memory includes.
