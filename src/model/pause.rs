@@ -63,6 +63,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn request_of_format_9_opens_whole() {
+        let text = r#"{"at":1798800101000,"is_paused":true}"#;
+        let request: PauseRequest = serde_json::from_str(text).unwrap();
+        assert_eq!(serde_json::to_string(&request).unwrap(), text);
+    }
+
+    #[test]
     fn request_follows_one_from_a_clock_that_is_ahead() {
         let stored = PauseRequest {
             at: u64::MAX / 2,

@@ -93,6 +93,26 @@ pub async fn pause_reaches_every_replica(source: Box<dyn Source>) {
 pub use pause_reaches_every_replica as pause_reaches_every_replica_through_a_topic;
 
 #[tokio::test(flavor = "multi_thread")]
+async fn pause_of_a_copied_file_does_not_reach_the_original() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let _original = Setup::new(&database).start().await;
+    let mut setup = Setup::new(&database);
+    setup.set("name", "copy");
+    setup.set("transforms.outbox.route.topic.replacement", "elsewhere");
+    let copy = setup.spawn();
+    copy.wait_for_log("Each would take events that the other needs")
+        .await;
+
+    let address = copy.wait_for_http_address().await;
+    let (code, body) = http::request(&address, "PUT", "/connectors/copy/pause", "").await;
+
+    assert_eq!(code, 202, "{body}");
+    let sql = "SELECT obj_description(oid, 'pg_publication') FROM pg_publication";
+    let state = database.query_text(sql).await.expect("a comment");
+    assert!(!state.contains("is_paused"), "{state}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn pause_without_a_store_is_refused_until_the_standby_has_stopped() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let mut with_topic = Setup::new(&database);

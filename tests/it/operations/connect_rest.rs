@@ -284,6 +284,11 @@ async fn remote_control_requests_are_rejected_unless_enabled() {
     outboxd.wait_for_ready_status(503).await;
     assert_eq!(outboxd.stop().await, 0, "a paused instance also stops");
 
+    let mut outboxd = setup.spawn();
+    outboxd.wait_for_state(State::Paused).await;
+    outboxd.send_control("resume").await;
+    assert_eq!(outboxd.stop().await, 0);
+
     let remote = ("OUTBOXD_TEST_REMOTE_CLIENTS".to_owned(), "1".to_owned());
     setup.environment.push(remote);
     let mut outboxd = setup.start().await;
