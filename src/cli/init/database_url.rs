@@ -1,5 +1,6 @@
 //! Parsing of the `--database` URL.
 
+use std::iter::once;
 use std::str::FromStr;
 
 use secrecy::SecretString;
@@ -27,6 +28,8 @@ pub(super) struct DatabaseUrl {
     pub(super) host: String,
     /// The port, or `None` for that of a named SQL Server instance.
     pub(super) port: Option<u16>,
+    /// The hosts and ports after the first, if a PostgreSQL URL lists several.
+    further_nodes: Vec<(String, u16)>,
     pub(super) user: String,
     pub(super) database: String,
     pub(super) password: Option<SecretString>,
@@ -56,6 +59,23 @@ pub(super) enum DatabaseUrlError {
 }
 
 impl DatabaseUrl {
+    /// Returns the value of `database.hostname`.
+    pub(super) fn hosts(&self) -> String {
+        let further = self.further_nodes.iter().map(|(host, _)| host.as_str());
+        Vec::from_iter(once(self.host.as_str()).chain(further)).join(",")
+    }
+
+    /// Returns the value of `database.port`, which is a list only if the nodes' ports differ.
+    pub(super) fn ports(&self) -> Option<String> {
+        let first = self.port?;
+        let further = self.further_nodes.iter().map(|(_, port)| *port);
+        if further.clone().all(|port| port == first) {
+            return Some(first.to_string());
+        }
+        let ports = once(first).chain(further).map(|port| port.to_string());
+        Some(Vec::from_iter(ports).join(","))
+    }
+
     fn parse_mysql(text: &str) -> Result<Self, DatabaseUrlError> {
         let url = MySqlUrl::parse(text).map_err(DatabaseUrlError::MySql)?;
         let missing = |part| DatabaseUrlError::Missing(part, MYSQL_EXAMPLE);
@@ -64,6 +84,7 @@ impl DatabaseUrl {
             options: Vec::new(),
             tls: url.tls,
             host: url.host.unwrap_or_else(|| "localhost".to_owned()),
+            further_nodes: Vec::new(),
             port: url.port.or(Some(MySqlOptions::DEFAULT_PORT)),
             user: url.user.ok_or(missing("user"))?,
             database: url.database.ok_or(missing("database"))?,
@@ -160,12 +181,16 @@ impl FromStr for DatabaseUrl {
         let query = query.finish().replace('+', "%20");
         let config = tokio_postgres::Config::from_str(&format!("{scheme}{base}?{query}"));
         let config = config.map_err(|_| DatabaseUrlError::Invalid)?;
-        let host = match config.get_hosts().first() {
-            None => "localhost".to_owned(),
-            Some(Host::Tcp(host)) => host.clone(),
+        let mut hosts = config.get_hosts().iter().map(|host| match host {
+            Host::Tcp(host) => host.clone(),
             // outboxd supports only TCP.
-            Some(Host::Unix(_)) => "localhost".to_owned(),
-        };
+            Host::Unix(_) => "localhost".to_owned(),
+        });
+        let host = hosts.next().unwrap_or_else(|| "localhost".to_owned());
+        // A single port applies to all hosts.
+        let ports = config.get_ports().iter().copied().cycle().skip(1);
+        let further_nodes = hosts.zip(ports).filter(|_| is_postgres).collect();
+
         let user = config
             .get_user()
             .ok_or(DatabaseUrlError::Missing("user", example))?;
@@ -180,6 +205,7 @@ impl FromStr for DatabaseUrl {
             dialect,
             host,
             port,
+            further_nodes,
             user: user.to_owned(),
             database: database
                 .ok_or(DatabaseUrlError::Missing("database", example))?
@@ -271,6 +297,18 @@ mod tests {
     fn trust_store_password_is_not_kept_for_the_file() {
         let text = "jdbc:sqlserver://db;user=a;databaseName=b;trustStorePassword=secret";
         assert!(text.parse::<DatabaseUrl>().unwrap().options.is_empty());
+    }
+
+    #[test]
+    fn every_listed_node_is_kept() {
+        for (text, ports) in [
+            ("postgres://app@one,two/claims", "5432"),
+            ("postgres://app@one:5432,two:5433/claims", "5432,5433"),
+        ] {
+            let url: DatabaseUrl = text.parse().unwrap();
+            assert_eq!(url.hosts(), "one,two");
+            assert_eq!(url.ports().as_deref(), Some(ports));
+        }
     }
 
     #[test]

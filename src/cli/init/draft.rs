@@ -73,11 +73,11 @@ impl ConfigDraft {
             Setting::new("name", &connector),
             Setting::new("connector.class", class),
             Setting::new("outboxd.source.mode", mode_name),
-            Setting::new("database.hostname", &url.host),
+            Setting::new("database.hostname", url.hosts()),
         ];
         settings.extend(
-            url.port
-                .map(|port| Setting::new("database.port", port.to_string())),
+            url.ports()
+                .map(|ports| Setting::new("database.port", ports)),
         );
         settings.push(Setting::new(database_option, &url.database));
         settings.push(Setting::new("database.user", &url.user));
