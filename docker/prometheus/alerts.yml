@@ -360,7 +360,7 @@ groups:
           meaning: >-
             The connector was paused through the HTTP API. No events are being delivered, and its
             replication slot, if any, is retaining WAL.
-          action: "On the outboxd host, run curl -X PUT http://127.0.0.1:8080/connectors/NAME/resume"
+          action: "Resume it at any replica, as outboxd runbook restart#resume-a-connector shows."
 
       - alert: OutboxdTwoReaders
         expr: >-

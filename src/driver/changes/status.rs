@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{ChangeDatabase, LogReport};
+use super::ChangeDatabase;
 use crate::driver::status::{
     Details, Field, GapStatus, Remark, SourceBacklog, Summary, UnsentRows, causes_of,
 };
@@ -115,6 +115,7 @@ impl LogStatus {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::driver::changes::LogReport;
     use crate::model::OldestEvent;
 
     #[test]

@@ -45,7 +45,7 @@ cells! {
     standby_answers_for_the_connector: replicas::standby_answers_for_the_connector {
         postgres: Detected,
         mysql: Detected,
-        sqlserver: "Its locks show no address, so only a worker's status topic names the active replica.",
+        sqlserver: Detected,
         cosmos: Detected,
     }
     rejected_row_is_dead_until_discarded: one_row::rejected_row_is_dead_until_discarded {

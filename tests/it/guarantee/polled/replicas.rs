@@ -17,7 +17,9 @@ pub async fn standby_answers_for_the_connector(mut deployment: Deployment) {
     let stands_by = |verdict: &Verdict| verdict.has_cause(&["standby"]).then_some(());
     standby.wait_until("it stands by", stands_by).await;
 
-    assert_standby_refers_to(&deployment.relay, &standby).await;
+    if deployment.source.shows_address() {
+        assert_standby_refers_to(&deployment.relay, &standby).await;
+    }
     assert_pause_is_refused(standby.process()).await;
     if deployment.source.shows_standbys() {
         assert_pause_is_refused(deployment.relay.process()).await;

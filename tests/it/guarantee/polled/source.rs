@@ -50,6 +50,11 @@ pub trait Source {
     /// Returns a connector that polls the tables, and detects all that it can.
     fn connector(&self) -> Setup;
 
+    /// Returns whether a standby can see the active instance's address.
+    fn shows_address(&self) -> bool {
+        true
+    }
+
     /// Returns whether the active instance can see those that stand by.
     fn shows_standbys(&self) -> bool {
         true

@@ -20,6 +20,10 @@ impl SqlServer {
 
 #[async_trait(?Send)]
 impl Source for SqlServer {
+    fn shows_address(&self) -> bool {
+        false
+    }
+
     fn name(&self) -> &str {
         self.0.name()
     }
