@@ -1,6 +1,7 @@
 //! Endpoints that pause, resume and restart connectors, and that skip a blocker.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
@@ -9,6 +10,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::from_fn_with_state;
 use axum::response::IntoResponse;
 use axum::routing::{post, put};
+use tokio::time::{sleep, timeout};
 
 use super::body::{bad_request, read_object};
 use super::registration::store;
@@ -21,7 +23,11 @@ use crate::model::TargetState;
 use crate::ops::access::guard_control;
 use crate::ops::http::{AppState, json};
 use crate::ops::pause::PauseFailure;
-use crate::ops::{ConnectorChange, ConnectorStatus};
+use crate::ops::{ConnectorChange, ConnectorStatus, Involvement};
+
+/// The time for which a pause waits for the active replica's report. That replica may have been killed.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+const REPORT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the routes that change state, all protected by the access check.
 pub(super) fn routes(state: &AppState) -> Router<AppState> {
@@ -79,9 +85,24 @@ async fn set_target(state: &AppState, name: &str, target: TargetState) -> ApiRes
             let request = connector.pause_replicas(target == TargetState::Paused);
             request.await.map_err(to_api_error)?;
         }
-        None => drop(store(state, name, ConnectorChange::SetTarget(target), unknown).await?),
+        None => {
+            store(state, name, ConnectorChange::SetTarget(target), unknown).await?;
+            if target == TargetState::Paused {
+                let _ = timeout(REPORT_TIMEOUT, wait_for_other_reader(state, name)).await;
+            }
+        }
     }
     Ok(StatusCode::ACCEPTED.into_response())
+}
+
+/// Waits until no other replica reports that it reads the connector's source.
+async fn wait_for_other_reader(state: &AppState, name: &str) {
+    while let Some(connector) = state.connector(name)
+        && let Some(report) = state.monitor.foreign_report(&connector)
+        && report.involvement == Involvement::Reading
+    {
+        sleep(REPORT_CHECK_INTERVAL).await;
+    }
 }
 
 fn to_api_error(failure: PauseFailure) -> ApiError {
