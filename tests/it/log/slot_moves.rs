@@ -115,9 +115,16 @@ async fn events_lost_by_slot_recreation_after_promotion_are_reported() {
 async fn events_delivered_by_another_replica_are_not_reported_missing() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let mut outboxd = start_paused(&database, &Setup::new(&database)).await;
-    let mut other = Setup::new(&database).start().await;
-    outboxd.send_control("resume").await;
+    let mut other = Setup::new(&database).spawn();
+    other.wait_for_state(State::Paused).await;
+
+    // The resume reaches both replicas, and the other one must get the slot.
+    outboxd.freeze().await;
+    other.send_control("resume").await;
+    other.wait_until_reading().await;
+    outboxd.signal("CONT");
     outboxd.wait_for_state(State::Standby).await;
+
     write_four_events(&database).await;
     database.wait_until_confirmed().await;
     assert_eq!(other.stop().await, 0);
