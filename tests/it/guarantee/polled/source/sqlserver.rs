@@ -24,6 +24,10 @@ impl Source for SqlServer {
         false
     }
 
+    fn shows_standbys(&self) -> bool {
+        false
+    }
+
     fn name(&self) -> &str {
         self.0.name()
     }
