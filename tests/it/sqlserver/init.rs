@@ -268,3 +268,16 @@ async fn schedule_with_an_unusual_name_is_found_by_its_values() {
     assert!(!peek.stdout.contains("future"), "{peek}");
     mock.assert_no_unknown_statements();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn named_role_replaces_the_login() {
+    let mock = MockSqlServer::start(Vec::new());
+    let columns = WITHOUT_MARK.columns;
+    mock.run(&format!("CREATE TABLE OutboxEvents ({columns})"));
+
+    let (output, setup) = init(&mock, &["--delete-delivered", "--role", "relay"]);
+    output.assert_exit(0, &["create relay as that SQL says"]);
+    let file = std::fs::read_to_string(setup.file.unwrap()).unwrap();
+    assert!(file.contains("database.user=relay"), "{file}");
+    mock.assert_no_unknown_statements();
+}
