@@ -116,11 +116,6 @@ impl FormerSlots {
         self.recorded.iter().any(|slot| slot.is_own)
     }
 
-    /// Returns whether another slot has neither a reader nor a record.
-    pub(super) const fn has_unrecorded(&self) -> bool {
-        !self.unrecorded.is_empty()
-    }
-
     async fn search(
         database: &dyn SlotSession,
         store: &WalStore,

@@ -345,13 +345,12 @@ impl Situation {
 
     /// Returns whether a first start would leave out rows, although it cannot be told from a lost slot.
     fn may_hide_loss(&self) -> bool {
-        let is_new = self.slots.holding.exists() || self.awaits_table || !self.has_publication;
+        let is_new = self.awaits_table || !self.has_publication;
         self.lacks_store
             && self.is_first_start_due()
             && !self.takes_snapshot
             && !self.drops_slot_on_stop
             && !is_new
-            && !self.answers.has_idle_slot
     }
 
     /// Returns whether the existing rows must be sent although the configured slot exists. Such a snapshot

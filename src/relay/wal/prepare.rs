@@ -276,18 +276,7 @@ impl WalPreflight<'_, '_> {
             Step::Try(trial) => Box::pin(survey.try_out(database, trial)).await?,
             // Without a store, only this process knows that the slot follows its own snapshot.
             Step::JudgeOlderRows if self.first_start.holding_slot.is_snapshot_settled() => {}
-            Step::JudgeOlderRows => {
-                let Some(judge) = self.older_rows_judge else {
-                    return Ok(Effect::StillValid);
-                };
-                let verdict = judge(survey).await?;
-
-                // The topics may have shown a part of a snapshot that another replica has just begun.
-                if database.slot_facts(&source.slot.holding()).await?.is_some() {
-                    return Ok(Effect::Outdated);
-                }
-                survey.set_older_rows(verdict);
-            }
+            Step::JudgeOlderRows => return self.judge_older_rows(database, survey).await,
             Step::AwaitStore => return Err(refusal(survey.state.wait().as_slice())),
             Step::ContinuePredecessor => {
                 let former = &survey.former_slots;
@@ -346,6 +335,34 @@ impl WalPreflight<'_, '_> {
                 return Ok(Effect::Outdated);
             }
         }
+        Ok(Effect::StillValid)
+    }
+
+    async fn judge_older_rows(
+        &mut self,
+        database: &dyn SlotSession,
+        survey: &mut Survey,
+    ) -> Result<Effect, Failure> {
+        let slots = survey.situation.slots;
+        let is_missing = !slots.configured.exists();
+        let is_first_outbox = is_missing && self.first_start.has_waited();
+        let Some(judge) = self.older_rows_judge.filter(|_| !is_first_outbox) else {
+            return Ok(Effect::StillValid);
+        };
+
+        let verdict = judge(survey).await;
+        if verdict.is_err() && is_missing {
+            let holding_slot = &mut self.first_start.holding_slot;
+            holding_slot.hold_provisionally(database).await?;
+        }
+        let verdict = verdict?;
+
+        // The topics may have shown a part of a snapshot that another replica has just begun.
+        let holding_slot = self.config.source.slot.holding();
+        if !slots.holding.exists() && database.slot_facts(&holding_slot).await?.is_some() {
+            return Ok(Effect::Outdated);
+        }
+        survey.set_older_rows(verdict);
         Ok(Effect::StillValid)
     }
 

@@ -128,8 +128,6 @@ pub(crate) struct Answers {
     pub(crate) predecessor: Predecessor,
     /// Whether the connector is on record with another slot.
     pub(crate) has_former_slot: bool,
-    /// Whether a slot that no record names may be the former one, which the start then reports.
-    pub(crate) has_idle_slot: bool,
     /// Whether the slot was last read with another publication.
     pub(crate) has_former_publication: bool,
     /// Whether the configured publication may lack events that the former one has.

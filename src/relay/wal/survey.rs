@@ -217,7 +217,6 @@ impl Survey {
                 self.former_slots = FormerSlots::find_for_start(database, store, stream).await?;
                 answers.predecessor = self.former_slots.judge_predecessor(stream, stored);
                 answers.has_former_slot = self.former_slots.has_own();
-                answers.has_idle_slot = self.former_slots.has_unrecorded();
             }
             Trial::FormerPublication => {
                 let former = FormerPublication::find(database, store, stream, stored).await?;

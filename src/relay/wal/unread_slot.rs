@@ -17,7 +17,7 @@ use crate::source::postgres::{
 #[derive(Default)]
 pub(crate) struct OlderRowsVerdict {
     pub(in crate::relay) rows: OlderRows,
-    /// Whether some of the rows have been delivered, although there is no slot.
+    /// Whether some of the rows may have been delivered, although there is no slot.
     pub(in crate::relay) shows_lost_slot: bool,
     pub(in crate::relay) finding: Option<Finding>,
 }

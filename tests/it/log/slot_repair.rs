@@ -3,11 +3,11 @@
 pub(crate) mod site;
 
 use super::gap_matrix::comment;
-use super::holding_slot::slots;
+use super::holding_slot::{insert_and_delete_sql, keys_until, slots};
 use crate::support::database::{connect, execute};
 use crate::support::missing_events::{wait_for_open_gap, wait_until_gaps_close};
 use crate::support::outboxd::Outboxd;
-use crate::support::proxy::Fault;
+use crate::support::proxy::{Fault, Framing, Proxy};
 use crate::support::role::Role;
 use crate::support::{eventually, topic};
 use site::{Site, write};
@@ -244,15 +244,20 @@ async fn standby_of_an_interrupted_teardown_sends_nothing() {
     assert!(slots.await.unwrap().is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn connector_without_a_store_recognises_its_events_in_the_topic() {
+async fn site_without_a_store() -> Site {
     let site = Site::new(Role::Owner, &[]).await;
     let name = &site.database.name;
     site.execute(&format!("ALTER PUBLICATION {name} OWNER TO postgres"))
         .await;
     site.execute(&format!("COMMENT ON PUBLICATION {name} IS NULL"))
         .await;
+    site.execute("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
+        .await;
+    site
+}
 
+/// Delivers version 1, and loses version 2 with the slot.
+async fn lose_unrecorded_slot(site: &Site) {
     let mut outboxd = site.setup.start().await;
     site.execute(&write(1)).await;
     site.database.wait_until_confirmed().await;
@@ -261,9 +266,70 @@ async fn connector_without_a_store_recognises_its_events_in_the_topic() {
     site.execute("SELECT pg_drop_replication_slot(current_database())")
         .await;
     site.execute(&write(2)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connector_without_a_store_recognises_its_events_in_the_topic() {
+    let site = site_without_a_store().await;
+    lose_unrecorded_slot(&site).await;
+    site.execute("SELECT pg_create_logical_replication_slot('unrelated', 'pgoutput')")
+        .await;
 
     site.assert_waits("the topics have events of the outbox");
     site.assert_command_repairs().await;
+}
+
+/// The first attempt's position is no sign of a first start.
+#[tokio::test(flavor = "multi_thread")]
+async fn connector_without_a_store_holds_a_position_until_the_topics_answer() {
+    for is_lost in [false, true] {
+        let mut site = site_without_a_store().await;
+        if is_lost {
+            lose_unrecorded_slot(&site).await;
+        } else {
+            site.execute(&write(1)).await;
+        }
+
+        let absent_broker = Proxy::new(Framing::Kafka).await;
+        site.setup.set_kafka_address(&absent_broker.address());
+        let mut outboxd = site.setup.spawn();
+        outboxd.wait_for_log("which holds position").await;
+        site.execute(&insert_and_delete_sql("outbox", "held")).await;
+        outboxd.kill();
+        site.setup.set_kafka_address(&site.database.services.kafka);
+        if is_lost {
+            site.assert_waits("the topics have events of the outbox");
+            let resume = site.setup.run_command("setup", &["--apply", "--resume"]);
+            resume.assert_exit(0, &[]);
+        }
+
+        let _outboxd = site.setup.start().await;
+        let keys = keys_until(&site.database, "held").await;
+        assert_eq!(keys.len(), if is_lost { 31 } else { 1 }, "{keys:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connector_without_a_store_asks_if_it_cannot_read_the_topics() {
+    let mut site = site_without_a_store().await;
+    site.execute(&write(1)).await;
+    site.setup.set("outboxd.sink.type", "stdout");
+
+    let (code, log) = site.setup.run_until_exit();
+    assert!(code == 3 && log.contains("--resume"), "{code}: {log}");
+    site.execute(&insert_and_delete_sql("outbox", "held")).await;
+
+    let (_, sql) = log.split_once("leave the rows out instead: ").expect(&log);
+    site.execute(sql.split(';').next().unwrap()).await;
+    let mut outboxd = site.setup.start().await;
+    site.database.wait_until_confirmed().await;
+    assert_eq!(outboxd.stop().await, 0);
+    let records = outboxd.stdout();
+    assert!(
+        records.lines().count() == 1 && records.contains("held"),
+        "{records}"
+    );
+    assert_eq!(slots(&site.database).await.unwrap(), site.database.name);
 }
 
 /// Version 3 is only in the holding slot. The rows of version 4 are dated as if the wait had been long.

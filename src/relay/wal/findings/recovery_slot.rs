@@ -36,26 +36,41 @@ pub(crate) fn add_recovery_slot(
     // Without a store, the recovery slot is the only sign that this is no first start.
     let is_about_loss = |finding: &Finding| finding.cause == Some(Cause::PositionLost);
     let index = findings.iter().position(is_about_loss);
-    let loss = match index.map(|index| findings.remove(index)) {
-        Some(finding) if finding.severity == Severity::Error => finding.what,
-        _ => format!(
-            "Replication slot {} is missing, although it was in use.",
-            source.slot
+    let name = &source.slot;
+    let may_be_first_start =
+        source.snapshot == SnapshotMode::NoData && recovery.is_some_and(SlotFacts::has_position);
+    let (loss, fix) = match index.map(|index| findings.remove(index)) {
+        Some(finding) if finding.severity == Severity::Error => (finding.what, resume_fix(config)),
+        _ if may_be_first_start => (
+            format!("Replication slot {name} is missing, and may have been in use."),
+            advice(format!(
+                "{}; only at a first start, or after a change of slot.name, leave the rows out instead: \
+                 SELECT pg_copy_logical_replication_slot('{}', '{name}');",
+                resume_steps(config),
+                name.recovery()
+            )),
+        ),
+        _ => (
+            format!("Replication slot {name} is missing, although it was in use."),
+            resume_fix(config),
         ),
     };
 
-    let fix = resume_fix(config);
     let finding = Finding::error(format!("{loss} {state}"), fix);
     findings.insert(index.unwrap_or(0), finding.with_cause(Cause::PositionLost));
 }
 
 /// Returns the steps of the runbook `slot-lost`.
 pub(in crate::relay) fn resume_fix(config: &PostgresSettings) -> Fix {
-    advice(format!(
+    advice(resume_steps(config))
+}
+
+fn resume_steps(config: &PostgresSettings) -> String {
+    format!(
         "keep the outbox's rows; to send those that the slot may have had and replace it, run `{}`, and start \
          outboxd if it is not running; without --apply, the command only counts the rows",
         command(config, "setup", "--apply --resume")
-    ))
+    )
 }
 
 pub(crate) fn repair_finding(config: &PostgresSettings) -> Finding {

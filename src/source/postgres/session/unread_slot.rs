@@ -4,9 +4,9 @@
 use postgres_protocol::escape::escape_identifier;
 
 use super::temporary_copy::TemporaryCopy;
-use crate::model::{SlotName, TableName};
+use crate::model::{PublicationName, SlotName, TableName};
 use crate::source::advisory::Advisory;
-use crate::source::postgres::{Database, SourceError, SourceOptions};
+use crate::source::postgres::{Database, SourceError};
 use crate::source::table::OutboxFacts;
 
 const OPERATION: &str = "searching for rows from before the replication slot";
@@ -49,9 +49,11 @@ impl Database {
     pub(crate) async fn outboxes_with_older_rows(
         &self,
         outboxes: &[&OutboxFacts],
-        options: &SourceOptions,
+        slot: &SlotName,
+        publication: &PublicationName,
     ) -> Result<Vec<TableName>, SourceError> {
-        let inserters = self.find_inserters(options).await.unless_refused()?;
+        let inserters = self.find_inserters(slot, publication).await;
+        let inserters = inserters.unless_refused()?;
         let inserters = inserters.unwrap_or_default();
 
         let mut names = Vec::new();
@@ -69,9 +71,13 @@ impl Database {
     }
 
     /// Reads a copy, because reading the slot itself would count in its statistics.
-    async fn find_inserters(&self, options: &SourceOptions) -> Result<Vec<i64>, SourceError> {
-        let publication = escape_identifier(options.publication.as_str());
-        let copy = TemporaryCopy::create(self, &options.slot, "pgoutput").await?;
+    async fn find_inserters(
+        &self,
+        slot: &SlotName,
+        publication: &PublicationName,
+    ) -> Result<Vec<i64>, SourceError> {
+        let publication = escape_identifier(publication.as_str());
+        let copy = TemporaryCopy::create(self, slot, "pgoutput").await?;
         let row = self
             .query_one(
                 OPERATION,

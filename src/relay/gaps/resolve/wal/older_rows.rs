@@ -69,14 +69,16 @@ pub(crate) fn judge_older_rows(
     let config = survey.config().clone();
     let stream = survey.facts.stream.clone();
     let store = Store::of(&survey.state);
+    let is_held = survey.situation.slots.holding.has_position();
 
-    run_on_thread(move || async move { Box::pin(judge(&config, &stream, store)).await })
+    run_on_thread(move || async move { Box::pin(judge(&config, &stream, store, is_held)).await })
 }
 
 async fn judge(
     config: &PostgresSettings,
     stream: &StreamFacts,
     store: Store,
+    is_held: bool,
 ) -> Result<OlderRowsVerdict, Failure> {
     let source = &config.source;
     let database = Database::connect(source).await?;
@@ -86,17 +88,26 @@ async fn judge(
         return Ok(OlderRowsVerdict::default());
     }
 
-    if stream.slot.is_none() {
-        return Ok(judge_missing_slot(config, database).await);
-    }
+    let holding_slot = source.slot.holding();
+    let slot = match stream.slot {
+        Some(_) => &source.slot,
+        None if is_held => &holding_slot,
+        None => return judge_missing_slot_briefly(config, database).await,
+    };
 
     // A table that cannot be searched may have such rows, and no snapshot could read them.
-    let found = database.outboxes_with_older_rows(&outboxes, source).await;
-    let found = found.unless_refused()?;
+    let found = database.outboxes_with_older_rows(&outboxes, slot, &source.publication);
+    let found = found.await.unless_refused()?;
     let is_searched = found.is_some();
     let names = outboxes.iter().map(|outbox| outbox.table.name.clone());
     let tables = found.unwrap_or_else(|| names.collect());
-    if tables.is_empty() || has_stream_offset(config).await {
+    if tables.is_empty() {
+        return Ok(OlderRowsVerdict::default());
+    }
+    if stream.slot.is_none() {
+        return judge_missing_slot(config, database).await;
+    }
+    if has_stream_offset(config).await {
         return Ok(OlderRowsVerdict::default());
     }
 
@@ -130,23 +141,60 @@ async fn judge(
     })
 }
 
-/// Without a store, only the topics can tell a lost slot from a first start.
-async fn judge_missing_slot(config: &PostgresSettings, database: Database) -> OlderRowsVerdict {
-    let audit = timeout(BRIEF_AUDIT_TIMEOUT, Box::pin(audit_rows(config, database))).await;
-    if !matches!(audit, Ok(Ok(Some(result))) if result.audit.counts.delivered > 0) {
-        return OlderRowsVerdict::default();
-    }
+/// Fails unless the topics answer soon, so that the caller holds a position before it waits for them.
+async fn judge_missing_slot_briefly(
+    config: &PostgresSettings,
+    database: Database,
+) -> Result<OlderRowsVerdict, Failure> {
+    let verdict = Box::pin(judge_missing_slot(config, database));
+    let verdict = timeout(BRIEF_AUDIT_TIMEOUT, verdict).await;
+    verdict.unwrap_or_else(|_| {
+        Err(Failure::NotYet(format!(
+            "replication slot {} is missing; waiting for the topics to show whether this is a first start",
+            config.source.slot
+        )))
+    })
+}
 
-    let message = format!(
-        "Replication slot {} is missing, although the topics have events of the outbox.",
-        config.source.slot
-    );
+/// Without a store, only the topics can tell a first start from a lost slot. If they cannot, a person must.
+async fn judge_missing_slot(
+    config: &PostgresSettings,
+    database: Database,
+) -> Result<OlderRowsVerdict, Failure> {
+    const UNKNOWN: &str =
+        "and outboxd cannot read from the broker whether it has events of the outbox";
+    let evidence = match Box::pin(audit_rows(config, database)).await {
+        Ok(Some(result)) if result.audit.counts.delivered > 0 => {
+            "although the topics have events of the outbox"
+        }
+        Ok(Some(result)) if Topics::of(&result) != Topics::Unknown => {
+            return Ok(OlderRowsVerdict::default());
+        }
+        Err(error) if error.class().is_transient() => return Err(error),
+        Ok(_) | Err(_) => UNKNOWN,
+    };
+
+    let slot = &config.source.slot;
+    let message = format!("Replication slot {slot} is missing, {evidence}.");
     tracing::warn!("{message}");
     let finding = Finding::error(message, resume_fix(config));
-    OlderRowsVerdict {
+    Ok(OlderRowsVerdict {
         finding: Some(finding.with_cause(Cause::PositionLost)),
         shows_lost_slot: true,
         ..OlderRowsVerdict::default()
+    })
+}
+
+impl Topics {
+    fn of(result: &GapAudit) -> Self {
+        let counts = &result.audit.counts;
+        let has_unknown_rows = counts.unknown_rows() > 0 || result.omission().is_some();
+        match (counts.missing, counts.delivered) {
+            (0, 0) if has_unknown_rows => Self::Unknown,
+            (0, _) => Self::LackNone,
+            (_, 0) => Self::LackAll,
+            _ => Self::LackSome,
+        }
     }
 }
 
@@ -209,18 +257,8 @@ async fn audit_rows(
 }
 
 async fn compare_topics(config: &PostgresSettings, database: Database) -> Result<Topics, Failure> {
-    let Some(result) = audit_rows(config, database).await? else {
-        return Ok(Topics::Unknown);
-    };
-
-    let counts = &result.audit.counts;
-    let has_unknown_rows = counts.unknown_rows() > 0 || result.omission().is_some();
-    Ok(match (counts.missing, counts.delivered) {
-        (0, 0) if has_unknown_rows => Topics::Unknown,
-        (0, _) => Topics::LackNone,
-        (_, 0) => Topics::LackAll,
-        _ => Topics::LackSome,
-    })
+    let result = audit_rows(config, database).await?;
+    Ok(result.as_ref().map_or(Topics::Unknown, Topics::of))
 }
 
 fn describe(
