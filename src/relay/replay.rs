@@ -69,11 +69,13 @@ impl StoredEvents<'_> {
     }
 
     async fn find_tables(&self, selection: &Selection) -> Result<Replay, Failure> {
-        match *self {
-            Self::Wal(config) => Box::pin(logged::find(config, selection)).await,
-            Self::Changes(config) => Box::pin(captured::find(config, selection)).await,
-            Self::Polled(config) => Box::pin(polled::find(config, selection)).await,
-        }
+        let mut replay = match *self {
+            Self::Wal(config) => Box::pin(logged::find(config, selection)).await?,
+            Self::Changes(config) => Box::pin(captured::find(config, selection)).await?,
+            Self::Polled(config) => Box::pin(polled::find(config, selection)).await?,
+        };
+        replay.has_end = selection.until.is_some();
+        Ok(replay)
     }
 }
 
@@ -100,6 +102,8 @@ pub struct Replay {
     pub(in crate::relay) changes: Arc<ChangeReader>,
     /// Whether the connector has several outboxes, even if `tables` has been narrowed to one.
     pub(in crate::relay) has_several_outboxes: bool,
+    /// Whether the selection ends at a time.
+    pub(in crate::relay) has_end: bool,
     pub(in crate::relay) total: u64,
     /// An optional filter that further restricts the selected rows.
     pub(in crate::relay) filter: Option<Box<RowFilter>>,
@@ -209,6 +213,7 @@ impl Replay {
             has_several_outboxes: tables.len() > 1,
             tables,
             changes: Arc::default(),
+            has_end: false,
             total: 0,
             filter: None,
             order_note: None,
@@ -250,7 +255,7 @@ impl Replay {
             table_selections(&self.tables),
             self.config.delivery,
         );
-        let mut rows = rows.filter(self.filter.as_deref());
+        let mut rows = rows.filter(self.filter.as_deref()).first(limit);
         let mut count = 0;
         while count < limit
             && let Some(row) = rows.next(&mut self.translator).await?

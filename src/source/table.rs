@@ -22,7 +22,7 @@ pub(crate) use creation_time::OrderColumns;
 pub use fetch_size::FetchSize;
 pub(in crate::source) use ordered_batch::OrderedBatch;
 pub(in crate::source) use reader::TextVisitor;
-pub use reader::{RowVisitor, TableReader};
+pub use reader::{Extent, RowVisitor, TableReader};
 pub(in crate::source) use row::RowBuilder;
 pub use row::{InvalidRow, StoredRow};
 pub use selection::{DeliveredRows, RowCondition, RowSelection};

@@ -13,7 +13,7 @@ use super::event_from_row;
 use crate::config::DeliveryOptions;
 use crate::model::{RelationId, TableName};
 use crate::relay::error::Failure;
-use crate::source::table::{FetchSize, RowSelection, StoredRow, Table, TableReader};
+use crate::source::table::{Extent, FetchSize, RowSelection, StoredRow, Table, TableReader};
 use crate::translate::{Event, EventTranslator, SnapshotMarker};
 
 /// A predicate that selects events.
@@ -36,6 +36,7 @@ pub(crate) struct RowScan<'r> {
     filter: Option<&'r RowFilter>,
     /// Whether a table's locks are held while its rows are read.
     keeps_locks: bool,
+    extent: Extent,
 }
 
 /// A scanned row and its table.
@@ -71,12 +72,24 @@ impl<'r> RowScan<'r> {
             last_event_id: None,
             filter: None,
             keeps_locks: true,
+            extent: Extent::Unknown,
         }
     }
 
     /// Restricts the scan to the given events.
     pub(crate) fn filter(self, filter: Option<&'r RowFilter>) -> Self {
         Self { filter, ..self }
+    }
+
+    /// Says that only the first `count` events are needed. Without a filter, the scan can then end early.
+    pub(crate) fn first(mut self, count: usize) -> Self {
+        /// Room for rows that have no record, or are deleted during the scan.
+        const SPARE_ROWS: usize = 1000;
+
+        if self.filter.is_none() {
+            self.extent = Extent::First(count.saturating_add(SPARE_ROWS));
+        }
+        self
     }
 
     /// Releases table locks early, so that a slow scan blocks no other session. Each table is then
@@ -125,13 +138,18 @@ impl<'r> RowScan<'r> {
         }
     }
 
+    /// Returns whether the next row, and the one that decides its marker, need no request.
+    fn has_rows_at_hand(&self) -> bool {
+        self.filter.is_none() && self.buffered_rows.len() > 1
+    }
+
     /// Starts to read the next table. Returns false if there is none.
     async fn open_next_table(&mut self, translator: &mut EventTranslator) -> Result<bool, Failure> {
         let Some((table, selection)) = self.tables.next() else {
             return Ok(false);
         };
 
-        self.reader.open(table, selection).await?;
+        self.reader.open_for(table, selection, self.extent).await?;
         if !self.keeps_locks {
             self.reader.release_locks().await?;
         }

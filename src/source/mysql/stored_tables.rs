@@ -2,6 +2,7 @@
 
 mod cursor;
 mod directory;
+mod listing;
 mod row_reader;
 mod scan;
 mod statistics;

@@ -175,3 +175,32 @@ pub(crate) fn select_expression(column: &ColumnDefinition) -> String {
         _ => name,
     }
 }
+
+/// Like [`select_expression`], but the value is the same string in the binary protocol too. Returns
+/// `None` for the types whose text the server may shorten on the way.
+pub(crate) fn string_expression(column: &ColumnDefinition) -> Option<String> {
+    let expression = select_expression(column);
+    match column.data_type() {
+        DataType::Float { .. } | DataType::Double | DataType::Other => None,
+        DataType::Integer { .. }
+        | DataType::Decimal { .. }
+        | DataType::Bit(_)
+        | DataType::Year
+        | DataType::Date
+        | DataType::Time(_)
+        | DataType::DateTime(_)
+        | DataType::Timestamp(_)
+        | DataType::Enum(_)
+        | DataType::Set(_)
+        | DataType::Uuid
+        | DataType::Inet => Some(format!("CONCAT({expression})")),
+        // CONCAT would turn a value above max_allowed_packet into NULL.
+        DataType::Char(_)
+        | DataType::VarChar(_)
+        | DataType::Text(_)
+        | DataType::Binary(_)
+        | DataType::VarBinary(_)
+        | DataType::Blob(_)
+        | DataType::Json => Some(expression),
+    }
+}

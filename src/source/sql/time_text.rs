@@ -7,7 +7,7 @@ use time::{Date, Duration, Month, OffsetDateTime, PrimitiveDateTime, Time, UtcOf
 
 /// Parses a date that starts with the year, an optional time and an optional offset, such as
 /// `2026-03-04 05:06:07.5+02:00`. The default offset is UTC.
-pub(in crate::source) fn parse_time(text: &str) -> Option<OffsetDateTime> {
+pub(crate) fn parse_time(text: &str) -> Option<OffsetDateTime> {
     let text = text.trim().to_ascii_uppercase();
     let (date, rest) = text.split_once([' ', 'T']).unwrap_or((&text, ""));
     let zone_start = rest.find(['+', '-', 'Z', 'U']).unwrap_or(rest.len());

@@ -8,6 +8,15 @@ use crate::source::DatabaseError;
 /// A callback that receives rows one at a time.
 pub type RowVisitor<'v> = dyn FnMut(&StoredRow) -> Result<(), InvalidRow> + Send + 'v;
 
+/// How many of a table's selected rows a scan will read.
+#[derive(Debug, Clone, Copy)]
+pub enum Extent {
+    Unknown,
+    /// The scan may end after this many.
+    First(usize),
+    All,
+}
+
 /// A read-only view of the rows of outbox tables, whether delivered or not.
 #[async_trait]
 pub trait TableReader: Send + Sync {
@@ -61,6 +70,16 @@ pub trait TableReader: Send + Sync {
 
     /// Starts an ordered scan of the selected rows.
     async fn open(&self, table: &Table, selection: &RowSelection) -> Result<(), DatabaseError>;
+
+    /// Like [`open`](Self::open), for a source that can choose its method by the extent.
+    async fn open_for(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+        _extent: Extent,
+    ) -> Result<(), DatabaseError> {
+        self.open(table, selection).await
+    }
 
     /// Starts a scan of about `limit` of the selected rows, newest first, at a bounded cost. These
     /// are the last rows in the selection's order if it has one and they are found quickly, and

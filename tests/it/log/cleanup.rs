@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::BaseRecord;
 
-use crate::support::database::TestDatabase;
+use crate::support::database::{TestDatabase, execute};
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 use crate::support::{eventually, topic};
@@ -374,4 +374,55 @@ async fn compacted_topic_and_missing_index_are_reported() {
     .await;
     let output = setup.run_command("check", &["--set", "outboxd.cleanup.after=2 h"]);
     assert!(!output.stdout.contains(&expiry), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_warns_about_a_remote_outbox_until_a_row_is_deleted() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut setup = Setup::new(&database);
+    let warning = "may grow without limit";
+    let is_reported = |setup: &Setup| setup.run_command("check", &[]).stdout.contains(warning);
+    assert!(!is_reported(&setup));
+
+    // The second host is never tried.
+    setup.set("database.hostname", "localhost,primary.invalid");
+    assert!(is_reported(&setup));
+
+    database.insert_unchecked_event("old", "{}").await;
+    let session = database.open_session().await;
+    execute(&session, "DELETE FROM outbox").await;
+    drop(session);
+    eventually("the server has counted the deletion", async || {
+        (!is_reported(&setup)).then_some(())
+    })
+    .await;
+}
+
+/// The row that was never sent has the same `ctid` as the delivered one, and the same id.
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_delivered_row_of_a_partitioned_outbox_is_deleted() {
+    for (id_type, id) in [
+        ("uuid", "0b6f5c1e-8f0a-4c7e-9d55-3f1d2a9b7c10"),
+        ("int", "7"),
+        ("varchar(9)", r"it''s\"),
+    ] {
+        let database = TestDatabase::empty(Services::shared()).await;
+        database
+            .execute(&format!(
+                "CREATE TABLE outbox (id {id_type}, aggregate_type text, aggregate_id text, type text, payload jsonb,
+                     PRIMARY KEY (id, aggregate_id)) PARTITION BY LIST (aggregate_id);
+                 CREATE TABLE first PARTITION OF outbox FOR VALUES IN ('unsent');
+                 CREATE TABLE second PARTITION OF outbox DEFAULT"
+            ))
+            .await;
+        let insert =
+            |key| format!("INSERT INTO outbox VALUES ('{id}', 'claim', '{key}', 'T', '1')");
+        database.execute(&insert("unsent")).await;
+
+        let mut setup = Setup::new(&database);
+        setup.set("outboxd.cleanup.after", "1 second");
+        let _outboxd = setup.start().await;
+        database.execute(&insert("delivered")).await;
+        assert_eq!(wait_until_deleted(&database, "delivered").await, "unsent");
+    }
 }

@@ -331,3 +331,28 @@ async fn interrupted_snapshot_survives_a_migration_and_concurrent_inserts() {
             .all(|it| ["k", "other"].contains(&&*it.key_text()))
     );
 }
+
+/// A batch is cut short by rows that are much larger than those before, and the server cannot sort the largest.
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_that_exceed_a_batch_or_the_sort_buffer_keep_their_place() {
+    let ddl = "CREATE TABLE outbox (id int PRIMARY KEY, aggregatetype varchar(64), aggregateid varchar(64), \
+               payload json, unsent json, version int)";
+    for (order, unsent_bytes) in [("id", 1), ("version", 1), ("version", 34_000_000)] {
+        let mut outbox = Outbox::with_table(&Server::shared(), ddl).await;
+        outbox.setup.set("snapshot.mode", "initial");
+        outbox.setup.set("outboxd.snapshot.order.by", order);
+        outbox.setup.set("max.queue.size.in.bytes", "1000000");
+        outbox.execute(&insert_many(1, 60, 1)).await;
+        outbox.execute(&insert_many(61, 90, 100_000)).await;
+        outbox.execute(&insert_many(91, 120, 1)).await;
+        outbox
+            .execute(&format!(
+                "SET sql_log_bin = 0; UPDATE outbox SET version = id; \
+                 UPDATE outbox SET unsent = JSON_ARRAY(REPEAT('x', {unsent_bytes})) WHERE id = 5; SET sql_log_bin = 1"
+            ))
+            .await;
+
+        let _outboxd = outbox.start().await;
+        assert_eq!(outbox.wait_for_id(120).await, Vec::from_iter(1..=120));
+    }
+}

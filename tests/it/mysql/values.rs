@@ -218,3 +218,63 @@ async fn polled_values_are_the_same_on_both_servers() {
         }
     }
 }
+
+/// In any order but the key's, the rows come from the server's sorted copy.
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_values_are_the_same_however_they_are_read() {
+    let columns = [
+        ("u int(5) unsigned zerofill", "7"),
+        ("big bigint unsigned", "18446744073709551615"),
+        ("d decimal(30, 10)", "-12345678901234567890.0123456789"),
+        ("b bit(64)", "18446744073709551615"),
+        ("y year", "0"),
+        ("bin binary(3)", "'a'"),
+        ("bytes blob", "X'00FF'"),
+        ("l1 char(5) CHARSET latin1", "'é€'"),
+        ("dos text CHARSET cp850", "'é'"),
+        ("wide varchar(9) CHARSET utf16", "'é😀 '"),
+        ("e enum('it''s','a,b')", "'it''s'"),
+        ("s set('a','b')", "'a,b'"),
+        ("t time(1)", "'-838:00:00.5'"),
+        ("day date", "'2024-00-00'"),
+        ("dt datetime(6)", "'9999-12-31 23:59:59.999999'"),
+        ("ts timestamp(3) NULL", "'2024-03-04 09:00:00.12'"),
+        ("zero timestamp NULL", "0"),
+        ("none timestamp NULL", "NULL"),
+        ("j json", r#"'{"a": [1.50, 1e21, "é"]}'"#),
+    ];
+    let definitions = columns.each_ref().map(|it| it.0).join(", ");
+    let names = columns.each_ref().map(|it| it.0.split(' ').next().unwrap());
+    let values = columns.each_ref().map(|it| it.1).join(", ");
+    for server in [Server::shared(), Server::shared_mariadb()] {
+        let ddl = format!(
+            "CREATE TABLE outbox (id int PRIMARY KEY, {EVENT_COLUMNS}, payload text, \
+             processed_at datetime DEFAULT '2020-01-01', version int, {definitions})"
+        );
+        let mut outbox = Outbox::with_table(&server, &ddl).await;
+        use_envelope(&mut outbox, &names);
+        outbox.setup.set("database.user", "root");
+        outbox.setup.set("database.password", "root");
+        outbox.setup.set("outboxd.source.mode", "poll");
+        outbox
+            .setup
+            .set("outboxd.poll.pending", "processed_at IS NULL");
+        outbox
+            .setup
+            .set("outboxd.poll.on.delivered", "processed_at = NOW()");
+        let insert = format!(
+            "SET sql_mode = ''; INSERT INTO outbox (id, payload, {}) VALUES (1, 'p', {values})",
+            names.join(", ")
+        );
+        outbox.execute(&insert).await;
+
+        for order in ["id", "version,id"] {
+            outbox.setup.set("outboxd.poll.order.by", order);
+            let replay = outbox.setup.run_command("replay", &["--all", "--apply"]);
+            replay.assert_exit(0, &[]);
+        }
+        let records = outbox.wait_for(2).await;
+        assert!(records[0].value_text().contains("é😀 "));
+        assert_eq!(records[0].value_text(), records[1].value_text());
+    }
+}

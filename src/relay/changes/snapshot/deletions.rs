@@ -74,6 +74,9 @@ impl SnapshotTables {
     ) -> Result<Option<u32>, Failure> {
         let limits = planner.settings.delivery;
         let mut rows = RowScan::new(&*self.rows, outboxes.iter().copied(), limits);
+        if wanted.is_none() {
+            rows = rows.first(1);
+        }
 
         while let Some(row) = rows.next(&mut planner.translator).await? {
             let event = row.event().ok();

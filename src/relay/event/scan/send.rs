@@ -16,6 +16,7 @@ use crate::relay::delivery::{BrokerWait, Checkpoint, Sent, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, Failure};
 use crate::relay::event::EventSender;
 use crate::sink::{RetryDelay, SinkError};
+use crate::source::table::Extent;
 use crate::translate::{Event, Position};
 
 /// What becomes of a row that cannot be sent, and that no dead letter replaces.
@@ -131,9 +132,11 @@ impl<'s, 'c, 'r> ScanSender<'s, 'c, 'r> {
         on_progress: &mut dyn FnMut(ScanProgress),
     ) -> Result<(), Failure> {
         self.sender.delivery.begin_rows(clock::wall_time().into())?;
+        rows.extent = Extent::All;
 
         loop {
             rows.limits = self.sender.delivery.limits();
+            self.sender.delivery.gather(rows.has_rows_at_hand());
             let outcome = match self.next(&mut rows).await? {
                 Some(row) if !self.has_capacity(&row, rows.limits) => {
                     self.retry_queue.push_front(row);

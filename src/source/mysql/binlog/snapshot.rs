@@ -29,7 +29,9 @@ use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
 use crate::source::mysql::sent_times::read_zones;
 use crate::source::mysql::stored_tables::{RowReader, SnapshotReader};
-use crate::source::table::{FetchSize, RowSelection, RowVisitor, StoredRow, Table, TableReader};
+use crate::source::table::{
+    Extent, FetchSize, RowSelection, RowVisitor, StoredRow, Table, TableReader,
+};
 use commits::CommitWait;
 use survey::Survey;
 
@@ -149,10 +151,15 @@ impl<S: Survey> TableSnapshot<S> {
         result
     }
 
-    async fn open_scan(&self, table: &Table, selection: &RowSelection) -> Result<()> {
+    async fn open_scan(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+        extent: Extent,
+    ) -> Result<()> {
         let key = self.survey.read_key(table.name()).await?;
         if !key.unwrap_or_default().starts_with(&selection.order_by) {
-            return self.reader.open(table, selection).await;
+            return self.reader.open_for(table, selection, extent).await;
         }
 
         let limit = self.survey.limit_scan(table.name()).await?;
@@ -213,8 +220,17 @@ impl<S: Survey> TableReader for TableSnapshot<S> {
     }
 
     async fn open(&self, table: &Table, selection: &RowSelection) -> Result<()> {
+        self.open_for(table, selection, Extent::Unknown).await
+    }
+
+    async fn open_for(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+        extent: Extent,
+    ) -> Result<()> {
         let id = table.relation.id;
-        let result = Box::pin(self.open_scan(table, selection)).await;
+        let result = Box::pin(self.open_scan(table, selection, extent)).await;
         self.explain(id, result).await?;
         *self.scanned.lock() = Some(id);
         // From here on, the reader compares the table with the definition that it has just loaded.

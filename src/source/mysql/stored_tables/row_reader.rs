@@ -15,7 +15,7 @@ use crate::source::mysql::queue::{MySql, texts};
 use crate::source::sql::ties::{TieQueries, has_time_ordered_ids};
 use crate::source::sql::{Dialect, TextRow};
 use crate::source::table::{
-    FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table, TableReader,
+    Extent, FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table, TableReader,
 };
 
 type Result<T> = std::result::Result<T, DatabaseError>;
@@ -158,6 +158,10 @@ impl TableReader for RowReader {
         1000
     }
 
+    fn can_page_unordered(&self) -> bool {
+        true
+    }
+
     async fn count(&self, table: &Table, selection: &RowSelection) -> Result<u64> {
         self.read_count(&count_query(table, selection)?).await
     }
@@ -190,10 +194,27 @@ impl TableReader for RowReader {
     }
 
     async fn open(&self, table: &Table, selection: &RowSelection) -> Result<()> {
+        self.open_for(table, selection, Extent::Unknown).await
+    }
+
+    async fn open_for(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+        extent: Extent,
+    ) -> Result<()> {
+        let Self {
+            connection,
+            options,
+            ..
+        } = self;
         let columns = Vec::from_iter(table.value_names());
-        let mut scan = Scan::open(&self.connection, table, &columns, selection, true).await?;
-        if !scan.is_in_key_order {
-            scan.open_cursor(&self.connection, &self.options).await?;
+        let mut scan = Scan::open(connection, table, &columns, selection, true).await?;
+        match extent {
+            _ if scan.is_in_key_order => {}
+            Extent::Unknown => scan.open_cursor(connection, options, None).await?,
+            Extent::First(count) => scan.open_cursor(connection, options, Some(count)).await?,
+            Extent::All => scan.open_copy(connection, options).await?,
         }
         *self.scan.lock().await = Some(scan);
         Ok(())

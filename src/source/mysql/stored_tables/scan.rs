@@ -1,16 +1,19 @@
 //! An ordered scan of a table, which returns each row that exists throughout.
 //!
-//! The scan lists the identities of the next rows, and then fetches those rows, so its memory is bounded
-//! (rule R5). In the order of the table's key, each list is a query for the rows that follow the last
-//! one listed. In any other order, such queries would miss a row whose sort key changes, and could each
-//! take a pass over the table, so all lists are parts of one cursor's result.
+//! The scan lists the next rows, and fetches by their identities those whose values did not come with the
+//! list, so its memory is bounded (rule R5). In the order of the table's key, each list is a query for the
+//! rows that follow the last one listed. In any other order, such queries would miss a row whose sort key
+//! changes, and could each take a pass over the table, so all lists are parts of one cursor's result.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use super::cursor::Cursor;
+use super::listing::{Listing, RowForm};
+use super::statistics::read_size;
 use crate::model::{Zone, scale_limit};
+use crate::source::advisory::Advisory;
 use crate::source::mysql::catalog::DataType;
 use crate::source::mysql::connection::{Connection, TextRow, quote, quote_table};
 use crate::source::mysql::error::MySqlError;
@@ -22,8 +25,11 @@ use crate::source::table::{FetchSize, RowCondition, RowSelection, StoredRow, Tab
 
 type Result<T> = std::result::Result<T, MySqlError>;
 
-/// The number of rows that are listed at once.
+/// The number of rows that are listed at once, without their values.
 const LIST_ROWS: usize = 10_000;
+
+/// The size up to which the server copies a table's whole rows for a cursor.
+const MAX_COPIED_BYTES: u64 = 1 << 30;
 
 /// The server has no temporary file, disk space, sort memory or prepared statement for a cursor.
 const CURSOR_ERRORS: [u16; 11] = [1, 3, 14, 1004, 1021, 1026, 1030, 1038, 1041, 1114, 1461];
@@ -34,7 +40,7 @@ const TIMEOUT_ERRORS: [u16; 3] = [1028, 1969, 3024];
 
 pub(super) struct Scan {
     layout: Layout,
-    identity: Identity,
+    form: RowForm,
     order: SortKey,
     /// Whether the order is that of the identity, so that the scan needs no cursor.
     pub(super) is_in_key_order: bool,
@@ -42,10 +48,10 @@ pub(super) struct Scan {
     condition: String,
     pub(super) list_condition: String,
     select_list: String,
-    /// The converter for the table's own columns, which are selected first.
-    cells: values::ResultDecoder,
-    /// The place among the selected values of each requested one, unless they are in that order.
-    places: Option<Vec<usize>>,
+    /// The same values for a cursor, unless one of them could change in it.
+    string_list: Option<String>,
+    /// Whether the rows are listed with their values.
+    lists_values: bool,
     cursor: Option<Cursor>,
     listed: VecDeque<RowId>,
     /// The sort key of the last row listed.
@@ -99,15 +105,23 @@ impl Scan {
         let selected = [stored, computed_names].concat();
         let place = |name: &&str| selected.iter().position(|it| it == name);
         let condition = where_condition(table, selection)?;
+        let places = (selected != names).then(|| names.iter().filter_map(place).collect());
+        let strings = columns.iter().map(|it| values::string_expression(it));
+        let strings = strings.collect::<Option<Vec<_>>>();
+        let strings = strings.filter(|strings| strings.len() == names.len());
+
+        // With a condition, another index may suit a page better, and the server would sort the values.
+        let identity = Identity::new(&layout, &key)?;
+        let is_range = identity.is_unique && order == key && selection.conditions.is_empty();
         Ok(Self {
-            identity: Identity::new(&layout, &key)?,
+            form: RowForm::new(identity, &columns, places),
             order: SortKey::new(&layout, &order, is_steady)?,
             is_in_key_order: order.starts_with(&key),
             list_condition: condition.clone(),
             condition,
             select_list,
-            cells: values::ResultDecoder::new(columns),
-            places: (selected != names).then(|| names.iter().filter_map(place).collect()),
+            string_list: strings.map(|strings| strings.join(", ")),
+            lists_values: is_range,
             cursor: None,
             listed: VecDeque::new(),
             position: None,
@@ -116,23 +130,55 @@ impl Scan {
         })
     }
 
-    /// Lets the server list all rows now, and keep the list. That takes one pass over the table, and
-    /// temporary space for the rows' keys.
+    /// Lets the server list the first rows or all of them now, and keep the list. That takes one pass over
+    /// the table, and temporary space for the rows' keys.
     pub(super) async fn open_cursor(
         &mut self,
         connection: &Connection,
         options: &MySqlOptions,
+        limit: Option<usize>,
     ) -> Result<()> {
-        let query = format!(
-            "SELECT {} FROM {} WHERE {} ORDER BY {}",
-            self.identity.key.text_list(),
-            quote_table(self.layout.name()),
-            self.condition,
-            self.order.order_list(false)
-        );
+        let mut query = self.cursor_query(&self.form.identity.key.text_list());
+        query.extend(limit.map(|limit| format!(" LIMIT {limit}")));
         let cursor = Cursor::open(options, connection, &query).await;
         self.cursor = Some(cursor.map_err(|error| self.explain_refusal(error))?);
         Ok(())
+    }
+
+    /// Like [`Self::open_cursor`], but with the rows' values if the server has room for them. That spares
+    /// it a lookup for each row.
+    pub(super) async fn open_copy(
+        &mut self,
+        connection: &Connection,
+        options: &MySqlOptions,
+    ) -> Result<()> {
+        let size = read_size(connection, self.layout.name()).await;
+        let size = size.unless_refused()?;
+        if let Some(values) = &self.string_list
+            && size.is_some_and(|bytes| bytes <= MAX_COPIED_BYTES)
+        {
+            let keys = self.form.identity.key.text_list();
+            let query = self.cursor_query(&format!("{keys}, {values}"));
+            match Cursor::open(options, connection, &query).await {
+                Ok(cursor) => {
+                    self.cursor = Some(cursor);
+                    self.lists_values = true;
+                    return Ok(());
+                }
+                Err(error) if error.code().is_none() => return Err(error),
+                Err(error) => tracing::debug!("The server has not copied the rows: {error}."),
+            }
+        }
+        self.open_cursor(connection, options, None).await
+    }
+
+    fn cursor_query(&self, select_list: &str) -> String {
+        format!(
+            "SELECT {select_list} FROM {} WHERE {} ORDER BY {}",
+            quote_table(self.layout.name()),
+            self.condition,
+            self.order.order_list(false)
+        )
     }
 
     /// Adds the remedy to an error for which the server lacks a resource. No other order takes the
@@ -159,65 +205,68 @@ impl Scan {
         connection: &Connection,
         fetch_size: &mut FetchSize,
     ) -> Result<Vec<StoredRow>> {
-        loop {
-            if self.listed.is_empty() && !self.has_listed_all {
-                self.list_next(connection).await?;
-            }
-
-            let ids = Vec::from_iter(self.listed.iter().take(fetch_size.rows()).cloned());
-            if ids.is_empty() {
-                return Ok(Vec::new());
-            }
-            let (query, max_bytes) = (
-                (&*self.select_list, &*self.condition),
-                fetch_size.max_bytes(),
-            );
-            let convert = |row: &TextRow| self.convert(row);
-            let fetch = (self.identity).fetch(connection, query, &ids, max_bytes, &convert);
-            let (rows, count) = fetch.await?;
-            self.listed.drain(..count);
-            // If all of these rows have been deleted, the scan continues with the next.
+        while !(self.listed.is_empty() && self.has_listed_all) {
+            let rows = if self.listed.is_empty() {
+                self.list_next(connection, fetch_size).await?
+            } else {
+                self.fetch_listed(connection, fetch_size).await?
+            };
             if !rows.is_empty() {
                 self.layout.verify(connection).await?;
-                let rows = Vec::from_iter(rows.into_iter().map(|(_, row)| row));
                 fetch_size.learn(rows.iter());
                 return Ok(rows);
             }
         }
+        Ok(Vec::new())
     }
 
-    async fn list_next(&mut self, connection: &Connection) -> Result<()> {
-        let Some(cursor) = &mut self.cursor else {
-            return self.list_page(connection).await;
-        };
+    /// Returns the next of the listed rows, apart from those that have been deleted.
+    async fn fetch_listed(
+        &mut self,
+        connection: &Connection,
+        fetch_size: &FetchSize,
+    ) -> Result<Vec<StoredRow>> {
+        let ids = Vec::from_iter(self.listed.iter().take(fetch_size.rows()).cloned());
+        let query = (&*self.select_list, &*self.condition);
+        let convert = |row: &TextRow| self.form.convert(row);
+        let identity = &self.form.identity;
+        let fetch = identity.fetch(connection, query, &ids, fetch_size.max_bytes(), &convert);
 
-        let mut has_null = false;
-        let add = |row| match self.identity.read(&row) {
-            Some(id) => self.listed.push_back(id),
-            None => has_null = true,
-        };
-        self.has_listed_all = !cursor.fetch(scale_limit(LIST_ROWS), add).await?;
-        if has_null {
+        let (rows, count) = fetch.await?;
+        self.listed.drain(..count);
+        Ok(rows.into_iter().map(|(_, row)| row).collect())
+    }
+
+    /// Lists the next rows, and returns those that have come with their values.
+    async fn list_next(
+        &mut self,
+        connection: &Connection,
+        fetch_size: &FetchSize,
+    ) -> Result<Vec<StoredRow>> {
+        let mut limit = scale_limit(LIST_ROWS);
+        let mut listing = Listing::default();
+        if self.lists_values {
+            limit = limit.min(fetch_size.rows());
+            listing = Listing::with_values(fetch_size.max_bytes());
+        }
+
+        if let Some(cursor) = &mut self.cursor {
+            let add = |row| listing.add(&self.form, row);
+            self.has_listed_all = !cursor.fetch(limit, add).await?;
+        } else {
+            let sql = self.page_query(false, limit);
+            self.list_page(connection, &sql, &mut listing).await?;
+            self.has_listed_all = listing.len() < limit;
+        }
+        self.accept(listing)
+    }
+
+    fn accept(&mut self, listing: Listing) -> Result<Vec<StoredRow>> {
+        if listing.has_null {
             return Err(no_key(&self.layout));
         }
-        Ok(())
-    }
-
-    async fn list_page(&mut self, connection: &Connection) -> Result<()> {
-        let limit = scale_limit(LIST_ROWS);
-        let query = self.list_query(false, limit);
-        self.list(connection, &format!("SELECT {query}")).await?;
-        self.has_listed_all = self.listed.len() < limit;
-        Ok(())
-    }
-
-    fn convert(&self, row: &TextRow) -> StoredRow {
-        let row = self.cells.read_from(row, self.identity.key.len());
-        let Some(places) = &self.places else {
-            return row;
-        };
-        let value = |place: &usize| Some(row.get(*place).ok()??.to_owned());
-        StoredRow::from_texts(places.iter().map(value).collect())
+        self.listed = listing.ids;
+        Ok(listing.rows)
     }
 
     /// Limits the scan to the last rows, newest first. Returns `false` if that takes too long.
@@ -226,50 +275,60 @@ impl Scan {
         connection: &Connection,
         limit: usize,
     ) -> Result<bool> {
-        let query = format!("SELECT {}", self.list_query(true, limit));
-        let sql = connection.with_time_limit(&query, SEARCH_TIMEOUT);
+        self.lists_values = false;
         self.has_listed_all = true;
-        match self.list(connection, &sql).await {
+        let sql = connection.with_time_limit(&self.page_query(true, limit), SEARCH_TIMEOUT);
+
+        let mut listing = Listing::default();
+        match self.list_page(connection, &sql, &mut listing).await {
             Err(error) if is_search_timeout(&error) => Ok(false),
-            outcome => outcome.map(|()| true),
+            Err(error) => Err(error),
+            Ok(()) => self.accept(listing).map(|_| true),
         }
     }
 
-    /// Returns the query for the next identities, without its first word.
-    fn list_query(&self, is_descending: bool, limit: usize) -> String {
+    /// Returns the query for the next identities, with their values or else their sort keys.
+    fn page_query(&self, is_descending: bool, limit: usize) -> String {
+        let identity = &self.form.identity;
+        let (cells, source) = if self.lists_values {
+            (self.select_list.clone(), identity.source.clone())
+        } else {
+            (self.order.select_list(), quote_table(self.layout.name()))
+        };
         let position = self.position.as_ref();
         let range = position.map(|it| self.order.follows(it, is_descending));
         format!(
-            "{}, {} FROM {} WHERE {} AND {} ORDER BY {} LIMIT {limit}",
-            self.identity.key.select_list(),
-            self.order.select_list(),
-            quote_table(self.layout.name()),
+            "SELECT {}, {cells} FROM {source} WHERE {} AND {} ORDER BY {} LIMIT {limit}",
+            identity.key.select_list(),
             self.list_condition,
             range.as_deref().unwrap_or("1 = 1"),
             self.order.order_list(is_descending)
         )
     }
 
-    async fn list(&mut self, connection: &Connection, sql: &str) -> Result<()> {
-        let (mut last, mut has_null) = (None, false);
+    async fn list_page(
+        &mut self,
+        connection: &Connection,
+        sql: &str,
+        listing: &mut Listing,
+    ) -> Result<()> {
         let add = |row| {
-            match self.identity.read(&row) {
-                Some(id) => self.listed.push_back(id),
-                None => has_null = true,
-            }
-            last = Some(row);
+            listing.add(&self.form, row);
             ControlFlow::Continue(())
         };
         connection.visit(sql, add).await?;
-        let first = self.identity.key.len();
-        self.position = last.map(|row: TextRow| {
+
+        // A page has values only if its sort key is the identity.
+        let first = if self.lists_values {
+            0
+        } else {
+            self.form.identity.key.len()
+        };
+        self.position = listing.last.take().map(|row| {
             let indexes = first..first + self.order.len();
             indexes.map(|it| row.text(it).map(str::to_owned)).collect()
         });
-        match has_null {
-            true => Err(no_key(&self.layout)),
-            false => Ok(()),
-        }
+        Ok(())
     }
 }
 
@@ -280,15 +339,16 @@ fn is_search_timeout(error: &MySqlError) -> bool {
         .is_some_and(|code| TIMEOUT_ERRORS.contains(&code))
 }
 
-/// Returns the columns that identify a row. Without a unique index, that is the last sort column or
-/// else `id`. Rows that share its value are then returned together, and possibly more than once.
+/// Returns the columns that identify a row. Without a unique index, that is the last sort column, `id` or
+/// else the first column. Rows that share its value are then returned together, and possibly more than once.
 fn find_key(layout: &Layout, selection: &RowSelection) -> Result<Vec<String>> {
     let column = |name: &str| layout.definition.column(name);
     let is_required = |name: &String| column(name).is_some_and(|it| !it.is_nullable);
     let mut keys = layout.unique_keys().into_iter();
     let last = selection.order_by.last().map_or("id", String::as_str);
     let key = keys.find(|key| key.iter().all(is_required));
-    key.or_else(|| Some(vec![column(last)?.name.clone()]))
+    let substitute = column(last).or(layout.definition.columns.first());
+    key.or_else(|| Some(vec![substitute?.name.clone()]))
         .ok_or_else(|| no_key(layout))
 }
 

@@ -2,7 +2,7 @@
 
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
-use super::rows::{composite, one_of_condition};
+use super::rows::{composite, join_condition, one_of_condition};
 use crate::model::Column;
 use crate::source::postgres::settings::TEXT_FORMAT;
 use crate::source::postgres::{Database, SourceError};
@@ -151,7 +151,10 @@ impl Database {
         on_row: &mut VersionVisitor<'_>,
     ) -> Result<(), SourceError> {
         let columns = outbox.relation().columns;
-        let mut condition = composite::one_of(&columns, &id.name, ids);
+        let id_column = columns.iter().find(|column| column.name == id.name);
+        let id_column = id_column.filter(|_| outbox.table.partitioned);
+        let join = id_column.and_then(|column| join_condition(column, ids));
+        let mut condition = join.unwrap_or_else(|| composite::one_of(&columns, &id.name, ids));
         if let Some((route, routes)) = routes {
             condition = format!("{condition} AND {}", one_of_condition(route, routes));
         }
@@ -193,12 +196,18 @@ impl Database {
                 .map(|version| escape_literal(part(&version.0)));
             parts.collect::<Vec<_>>().join(", ")
         };
+        let places = format_list(|version| version.split(' ').next().unwrap_or_default());
+        let mut places = format!("ARRAY[{places}]::tid[]");
+        let mut wanted = format_list(|version| version);
+        if outbox.table.partitioned {
+            // The server would plan and prepare each list once for each partition.
+            places = format!("(SELECT {places})::tid[]");
+            wanted = format!("SELECT pg_catalog.unnest(ARRAY[{wanted}])");
+        }
         let sql = format!(
-            "DELETE FROM {} WHERE ctid = ANY (ARRAY[{}]::tid[]) AND {} IN ({})",
+            "DELETE FROM {} WHERE ctid = ANY ({places}) AND {} IN ({wanted})",
             outbox.table.sql_target(),
-            format_list(|version| version.split(' ').next().unwrap_or_default()),
-            row_version(id),
-            format_list(|version| version)
+            row_version(id)
         );
         self.require_all_rows_visible(outbox.table.id).await?;
         self.execute_counting_rows(DELETE_OPERATION, &sql).await

@@ -23,7 +23,8 @@ use crate::source::postgres::database::TextRows;
 use crate::source::postgres::settings::{NO_TIMEOUTS, SILENCE_LIMITS, TEXT_FORMAT};
 use crate::source::postgres::{Database, SourceError};
 use crate::source::table::{
-    DeliveredRows, FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table, TableReader,
+    DeliveredRows, Extent, FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table,
+    TableReader,
 };
 use liveness::{ReaderState, keep_alive, read_ahead};
 use series::Series;
@@ -389,6 +390,18 @@ impl TableReader for RowReader {
         Ok(self.open_in_series(table, selection).await?)
     }
 
+    async fn open_for(
+        &self,
+        table: &Table,
+        selection: &RowSelection,
+        extent: Extent,
+    ) -> Result<(), DatabaseError> {
+        match extent {
+            Extent::First(count) => Ok(self.open_range(table, selection, 0, count).await?),
+            Extent::Unknown | Extent::All => self.open(table, selection).await,
+        }
+    }
+
     async fn open_newest(
         &self,
         table: &Table,
@@ -458,16 +471,38 @@ fn typed_columns(table: &Table) -> Vec<Column> {
 /// UUIDs, integers and strings are compared in the column's type, so that an index can be used.
 /// Values that are invalid for the type match no row. Other types are compared as text.
 pub(super) fn one_of_condition(column: &Column, values: &[String]) -> String {
-    let to_literal: fn(&str) -> Option<String> = match column.type_oid {
-        TypeOid::UUID => |text| canonical_uuid(text).map(|uuid| escape_literal(&uuid)),
+    match literal_form(column) {
+        Some((to_literal, _)) => in_list(&escape_identifier(&column.name), values, to_literal),
+        None => text_condition(&column.name, values),
+    }
+}
+
+/// Like [`one_of_condition`], but as a join, because the server would plan and prepare a list once for
+/// each partition. Returns `None` for the types that are compared as text.
+pub(super) fn join_condition(column: &Column, values: &[String]) -> Option<String> {
+    let (to_literal, type_name) = literal_form(column)?;
+    let literals = Vec::from_iter(values.iter().filter_map(|text| to_literal(text)));
+    Some(format!(
+        "{} IN (SELECT pg_catalog.unnest(ARRAY[{}]::pg_catalog.{type_name}[]))",
+        escape_identifier(&column.name),
+        literals.join(", ")
+    ))
+}
+
+type ToLiteral = fn(&str) -> Option<String>;
+
+/// Returns how a value becomes a literal that the column's index can find, and that literal's type.
+fn literal_form(column: &Column) -> Option<(ToLiteral, &'static str)> {
+    let to_uuid: ToLiteral = |text| canonical_uuid(text).map(|uuid| escape_literal(&uuid));
+    let to_integer: ToLiteral = |text| Some(text.trim().parse::<i64>().ok()?.to_string());
+    match column.type_oid {
+        TypeOid::UUID => Some((to_uuid, "uuid")),
         // An index on any integer type supports comparisons with the others.
-        TypeOid::INT2 | TypeOid::INT4 | TypeOid::INT8 => {
-            |text| Some(text.trim().parse::<i64>().ok()?.to_string())
-        }
-        TypeOid::TEXT | TypeOid::VARCHAR | TypeOid::BPCHAR => text_literal,
-        _ => return text_condition(&column.name, values),
-    };
-    in_list(&escape_identifier(&column.name), values, to_literal)
+        TypeOid::INT2 | TypeOid::INT4 | TypeOid::INT8 => Some((to_integer, "int8")),
+        TypeOid::TEXT | TypeOid::VARCHAR => Some((text_literal, "text")),
+        TypeOid::BPCHAR => Some((text_literal, "bpchar")),
+        _ => None,
+    }
 }
 
 fn text_condition(column: &str, values: &[String]) -> String {
@@ -480,7 +515,7 @@ fn text_literal(text: &str) -> Option<String> {
     (!text.contains('\0')).then(|| escape_literal(text))
 }
 
-fn in_list(expression: &str, values: &[String], to_literal: fn(&str) -> Option<String>) -> String {
+fn in_list(expression: &str, values: &[String], to_literal: ToLiteral) -> String {
     let literals: Vec<String> = values.iter().filter_map(|text| to_literal(text)).collect();
     match literals.is_empty() {
         true => "false".to_owned(),

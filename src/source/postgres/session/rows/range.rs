@@ -16,6 +16,7 @@ impl RowReader {
     ) -> Result<(), SourceError> {
         let query = select_sql(table, table.value_names(), selection);
         let order = order_by_clause(table, &selection.order_by);
+        let limit = i64::try_from(limit).unwrap_or(i64::MAX);
         let query = format!("{query}{order} LIMIT {limit} OFFSET {skipped}");
         self.declare_cursor(table, &query).await
     }
