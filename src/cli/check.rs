@@ -4,17 +4,24 @@ use std::cmp::Reverse;
 use std::path::PathBuf;
 
 use clap::Args;
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::config_args::{ConfigArgs, LoadError};
 use super::terminal::{Diagnostic, Screen, TerminalReport, Tone, escape_controls};
 use super::verdict::{CommandVerdict, InstanceArgs, describe};
 use super::{Exit, Terminal, block_on, print_data, print_error, print_line, traces};
-use crate::config::ConfigFinding;
+use crate::config::{ConfigFinding, LoadedConnector};
 use crate::driver::check_connector;
 use crate::model::finding::{Finding, FindingSubject, Severity};
 use crate::model::{Cause, Fix, ProblemSeverity, quantity};
 use crate::spelling::spell;
+
+/// Each check has a few sessions, and can need a replication slot for a moment.
+const CONCURRENT_CHECKS: usize = 4;
+
+/// A connector, and what its servers have shown.
+type Checked = Result<(LoadedConnector, Vec<Finding>), LoadError>;
 
 /// `outboxd check`
 #[derive(Debug, Args)]
@@ -42,16 +49,19 @@ impl CheckArgs {
             Err(error) => return print_error(&error, Exit::Usage),
         };
         let mut has_invalid_config = false;
-        for connector in &connectors {
+        let checks = connectors.chunks(CONCURRENT_CHECKS);
+        let checks = checks.flat_map(|paths| self.check_together(paths));
+        for (connector, check) in connectors.iter().zip(checks) {
             // A configuration that comes only from environment variables has no file.
             let origin = if connector.as_os_str().is_empty() {
                 "the environment".to_owned()
             } else {
                 connector.display().to_string()
             };
-            let loaded = match self.sources.load(Some(connector.clone())) {
-                Ok(loaded) => loaded,
-                Err(errors) => {
+            let (loaded, of_servers) = match check {
+                Ok(Ok(checked)) => checked,
+                Err(error) => return print_error(&error, Exit::Failed),
+                Ok(Err(errors)) => {
                     print_error(
                         &format_args!("{}: {errors}", connector.display()),
                         Exit::Usage,
@@ -66,10 +76,6 @@ impl CheckArgs {
                     has_invalid_config = true;
                     continue;
                 }
-            };
-            let of_servers = match block_on(check_connector(&loaded.config, &Terminal)) {
-                Ok(findings) => findings,
-                Err(error) => return print_error(&error, Exit::Failed),
             };
             // A finding about a first start includes the configuration's warning.
             let mut findings =
@@ -121,6 +127,22 @@ impl CheckArgs {
             Severity::Error => Exit::Preflight,
             Severity::Wait => Exit::Failed,
             Severity::Warning | Severity::Unknown | Severity::Ok => Exit::Clean,
+        }
+    }
+
+    /// Loads and checks these connectors at the same time, because a check mostly waits.
+    fn check_together(&self, paths: &[PathBuf]) -> Vec<anyhow::Result<Checked>> {
+        let files = paths
+            .iter()
+            .map(|path| self.sources.load(Some(path.clone())));
+        let checks = Vec::from_iter(files).into_iter().map(async |file| {
+            let file = file?;
+            let findings = check_connector(&file.config, &Terminal).await;
+            Ok((file, findings))
+        });
+        match block_on(join_all(checks)) {
+            Ok(checks) => checks.into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(error)],
         }
     }
 
