@@ -22,4 +22,5 @@ mod waiting;
 pub use self::{error::DatabaseError, heartbeat::HeartbeatTarget, origin::SourceOrigin};
 pub(crate) use error::DatabaseErrorKind;
 pub use error::RowFailure;
+pub(crate) use sql::time_text::parse_time;
 pub(crate) use waiting::report_during;

@@ -494,7 +494,11 @@ async fn open_topics(
     limits: Option<AuditLimits>,
 ) -> Result<TopicReader, Failure> {
     let timeout = READ_TIMEOUT + config.open_transaction_time();
-    let reader = record_store(config)?.open_reader(timeout, limits.map(|it| it.topics));
+    let store = record_store(config)?;
+    let reader = match limits {
+        Some(limits) => store.open_reader(timeout, Some(limits.topics)),
+        None => store.open_search_reader(timeout),
+    };
     reader.await.map_err(read_error)
 }
 

@@ -47,6 +47,11 @@ pub(crate) trait RecordStore: Send + Sync {
         self.open_reader(timeout, limits).await
     }
 
+    /// Like [`open_reader`](Self::open_reader), with a large buffer, for a search that a person has asked for.
+    async fn open_search_reader(&self, timeout: Duration) -> Result<TopicReader, BrokerError> {
+        self.open_reader(timeout, None).await
+    }
+
     /// Waits until no other connector's cleanup is reading, so that a process has the client and the
     /// buffers of only one. The turn lasts until the guard is dropped.
     async fn take_cleanup_turn(&self) -> Option<MutexGuard<'static, ()>> {

@@ -1,13 +1,13 @@
 //! Traces individual events from their rows to their records.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
 
 use super::decisions::read_skips;
 use super::latest::read_latest;
 use super::proof::Digest;
-use super::rows::{AuditedRow, Order, RowOutput, for_each_row};
+use super::rows::{AuditedRow, Order, RowOutput, for_all_rows, for_each_row};
 use super::state::{EventState, PolledRowState, read_polled_rows};
 use super::trace::{AvroValues, MAX_EVENTS, Place, Trace, TracedRecord};
 use super::verdict::{Assumptions, Doubt, RowVerdict};
@@ -18,6 +18,7 @@ use crate::relay::error::Failure;
 use crate::relay::event::RecordDecoder;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
+use crate::source::parse_time;
 
 /// The number of rows per table whose topics are searched for an event that has no row.
 const SAMPLE_ROWS: usize = 2000;
@@ -89,7 +90,11 @@ impl EventSearch {
             selection, topics, ..
         } = self;
         let mut rows = Replay::open(config, selection).await?;
+        let max_listed_ids = rows.reader.max_listed_ids();
+        let since = selection.since.as_deref().and_then(parse_time);
+        let since = since.map(|time| time.unix_timestamp() * 1000);
         let mut trace = Trace {
+            since,
             keys: selection.aggregates.clone(),
             topics: topics
                 .iter()
@@ -173,6 +178,11 @@ impl EventSearch {
             records, values, ..
         } = audit.trace.take().unwrap_or_default();
         assign_records(&mut events, &digests, &checksums, records);
+        if selection.since.is_some() {
+            let without_row = events.split_off(digests.len());
+            let deleted = keep_deleted_since(config, without_row, since, max_listed_ids);
+            events.extend(Box::pin(deleted).await?);
+        }
 
         let located = events.into_iter().enumerate().map(|(index, event)| {
             let state = event
@@ -322,6 +332,32 @@ impl Trace {
         })
         .await
     }
+}
+
+/// Of the events without a selected row, returns those that are not known to be older than the period.
+async fn keep_deleted_since(
+    config: &StoredEvents<'_>,
+    mut events: Vec<Whereabouts>,
+    since: Option<i64>,
+    max_listed_ids: usize,
+) -> Result<Vec<Whereabouts>, Failure> {
+    let is_earlier = |place: &Place| place.timestamp.is_some() && place.timestamp < since;
+    events.retain(|event| !event.places.iter().any(is_earlier));
+
+    let mut existing = HashSet::new();
+    for part in events.chunks(max_listed_ids) {
+        let selection = Selection {
+            ids: part.iter().map(|event| event.id.clone()).collect(),
+            ..Selection::default()
+        };
+        let mut rows = Replay::open(config, &selection).await?;
+        let add = |row: AuditedRow<'_>| {
+            existing.insert(row.digest.id);
+        };
+        for_all_rows(&mut rows, add).await?;
+    }
+    events.retain(|event| !existing.contains(&IdHash::new(event.id.as_bytes())));
+    Ok(events)
 }
 
 /// Returns whether a topic has the literal start and end of a template. A template that has neither

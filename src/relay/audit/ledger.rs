@@ -33,6 +33,8 @@ pub(super) struct Ledger {
     strays: HashMap<Digest, String>,
     records_without_row: u64,
     records_without_id: u64,
+    /// The number of routed rows that have a record.
+    proven_count: usize,
 }
 
 /// A subset of all ids. An audit of more rows than fit in memory takes one pass per shard.
@@ -101,6 +103,7 @@ impl Ledger {
             strays: HashMap::new(),
             records_without_row: 0,
             records_without_id: 0,
+            proven_count: 0,
         }
     }
 
@@ -212,7 +215,9 @@ impl Ledger {
         }
         let matching_rows = rows.iter_mut().filter(|row| row.content == content);
         if let Some(row) = matching_rows.min_by_key(|row| row.records) {
+            let is_first = row.records == 0;
             row.records = row.records.saturating_add(1);
+            self.proven_count += usize::from(is_first);
             return;
         }
         rows.iter_mut().for_each(|row| row.set(Flag::Stray, true));
@@ -285,6 +290,11 @@ impl Ledger {
     /// Returns the number of rows that are neither proven nor pending.
     pub(super) fn absent_count(&self) -> usize {
         self.entries.iter().filter(|row| row.is_absent()).count()
+    }
+
+    /// Returns whether all rows are routed, and each has a record.
+    pub(super) fn is_all_proven(&self) -> bool {
+        self.proven_count == self.entries.len()
     }
 
     pub(super) fn is_proven(&mut self, digest: Digest) -> bool {

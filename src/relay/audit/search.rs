@@ -45,6 +45,8 @@ pub(super) struct Search {
     pub(super) trace: Option<Trace>,
     comparison: RecordComparison,
     pub(super) has_row_ids: bool,
+    /// Whether later records are of no interest once each row has one.
+    stops_when_proven: bool,
 }
 
 /// The state of a read, which runs on another thread.
@@ -55,6 +57,7 @@ struct Matcher {
     decoder: RecordDecoder,
     trace: Option<Trace>,
     progress: TopicReadProgress,
+    stops_when_proven: bool,
 }
 
 impl Matcher {
@@ -68,6 +71,9 @@ impl Matcher {
         self.ledger.add_record(evidence.as_ref());
         if let (Some(trace), Some(evidence)) = (&mut self.trace, &evidence) {
             trace.add(record, evidence, &mut self.decoder);
+        }
+        if self.stops_when_proven && self.ledger.is_all_proven() {
+            return Break(());
         }
         Continue(())
     }
@@ -84,6 +90,8 @@ impl Search {
             trace,
             comparison: rows.comparison(),
             has_row_ids: has_row_ids(rows),
+            // A later delete of an unrouted row's key would withdraw its proof.
+            stops_when_proven: rows.has_end && !config.has_unrouted(),
             ..Self::default()
         };
         let mut shard = Shard::ALL;
@@ -155,6 +163,7 @@ impl Search {
         // A time column can be misleading. It is confirmed if the oldest row's record was found.
         let is_window_certain = match self.survey.oldest {
             _ if assumptions.sent_after.is_some() => assumptions.new_since.is_none(),
+            _ if self.traced_since().is_some() => false,
             oldest => oldest.is_some_and(|(_, digest)| ledger.is_proven(digest)),
         };
         let absent_count = ledger.absent_count();
@@ -179,6 +188,10 @@ impl Search {
             ledger.explain_strays(&owners);
         }
         Ok(ledger)
+    }
+
+    fn traced_since(&self) -> Option<i64> {
+        self.trace.as_ref()?.since
     }
 
     fn is_exhausted(&self) -> bool {
@@ -250,6 +263,9 @@ impl Search {
         let mut tables = rows.tables.iter();
         let has_other_timestamps =
             configured.is_some() && tables.any(|table| table.time_column != *configured);
+        if let Some(since) = self.traced_since().filter(|_| !has_other_timestamps) {
+            return Some(since - CLOCK_SKEW_MS);
+        }
         let is_unbounded = has_other_timestamps
             || survey.has_untimed_rows
             || survey.has_future_rows
@@ -276,6 +292,7 @@ impl Search {
             decoder: self.comparison.decoder(),
             trace: self.trace.take(),
             progress: TopicReadProgress::begin(),
+            stops_when_proven: self.stops_when_proven,
         };
         let spans = self.names.iter();
         let spans = spans.map(|topic| (topic.clone(), RecordRange::Time(window)));

@@ -49,6 +49,8 @@ pub(super) struct Trace {
     pub(super) topics: BTreeSet<String>,
     /// Whether records of deleted rows are wanted, which can be older than any selected row.
     pub(super) is_unbounded: bool,
+    /// The time from which events are wanted, in Unix milliseconds.
+    pub(super) since: Option<i64>,
     pub(super) records: Vec<TracedRecord>,
     /// The Avro keys and values of the records, if they are wanted.
     pub(super) values: Option<AvroValues>,

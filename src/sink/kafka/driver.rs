@@ -138,6 +138,11 @@ impl RecordStore for KafkaOptions {
         Ok(TopicReader::new(reader.uncommitted(), limits))
     }
 
+    async fn open_search_reader(&self, timeout: Duration) -> Result<TopicReader, BrokerError> {
+        let reader = KafkaReader::open(self, timeout).await?;
+        Ok(TopicReader::new(reader.for_search(), None))
+    }
+
     async fn take_cleanup_turn(&self) -> Option<MutexGuard<'static, ()>> {
         static TURN: Mutex<()> = Mutex::const_new(());
         Some(TURN.lock().await)

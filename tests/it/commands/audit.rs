@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::outboxd::{CommandOutput, Outboxd, Setup};
 use crate::support::services::Services;
 use crate::support::topic;
 
@@ -257,4 +257,66 @@ async fn audit_without_matching_rows_fails() {
         .execute("ALTER TABLE outbox RENAME TO renamed")
         .await;
     setup.run_command("audit", &["--all"]).assert_exit(1, &[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn find_since_shows_only_the_events_of_its_period() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let setup = Setup::new(&database);
+    let _outboxd = setup.start().await;
+    let write = async || {
+        let id = database.insert_event("CLM-1", "{}").await.to_string();
+        database.wait_until_confirmed().await;
+        id
+    };
+    let old_deleted = write().await;
+    let backdated = write().await;
+    let recent_deleted = write().await;
+    let recent = write().await;
+
+    // The row of `recent` is dated after its record, as in a zone that is ahead.
+    database
+        .execute(&format!(
+            "DELETE FROM outbox WHERE id IN ('{old_deleted}', '{recent_deleted}');
+             UPDATE outbox SET created_at = now() - interval '1 day' WHERE id = '{backdated}';
+             UPDATE outbox SET created_at = now() + interval '1 day' WHERE id = '{recent}'"
+        ))
+        .await;
+    let find = |since| setup.run_command("find", &["--aggregate", "CLM-1", "--since", since]);
+
+    let output = find("1h");
+    output.assert_exit(0, &[&recent, &recent_deleted, &old_deleted]);
+    assert!(!output.stdout.contains(&backdated), "{output}");
+
+    let later = database.query_text("SELECT (now() + interval '1 hour')::text");
+    let later = later.await.unwrap();
+    let output = find(&later);
+    output.assert_exit(0, &[&recent, "offset 3"]);
+    assert!(!output.stdout.contains("row deleted"), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_of_a_past_period_stops_at_its_last_record_unless_one_is_missing() {
+    let (database, setup, _outboxd) = Setup::start_with_one_event().await;
+    setup
+        .run_command("replay", &["--all", "--apply"])
+        .assert_exit(0, &[]);
+    let audit = |arguments: &[&str]| setup.run_command("audit", arguments);
+    let period = ["--until", "2999-01-01", "--json"];
+    let counts = |output: CommandOutput| {
+        let report: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
+        ["delivered", "repeated", "missing"].map(|name| report[name].as_u64())
+    };
+    assert_eq!(counts(audit(&["--all", "--json"])), [1, 1, 0].map(Some));
+    assert_eq!(counts(audit(&period)), [1, 0, 0].map(Some));
+
+    let name = &database.name;
+    database
+        .execute(&format!(
+            "ALTER PUBLICATION {name} DROP TABLE outbox;
+             INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'lost', 'T', '1');
+             ALTER PUBLICATION {name} ADD TABLE outbox"
+        ))
+        .await;
+    assert_eq!(counts(audit(&period)), [1, 1, 1].map(Some));
 }

@@ -1,4 +1,4 @@
-//! The settings with which a client fetches records. Every client has the same small buffer (rule R5).
+//! The settings with which a client fetches records. Its buffer is small, unless a person waits (rule R5).
 
 use rdkafka::ClientConfig;
 
@@ -6,13 +6,16 @@ use rdkafka::ClientConfig;
 const RESPONSE_LIMIT: u64 = 100_000_000;
 /// The size of a response, which expands when it is decompressed and split into records. Brokers
 /// return a larger batch regardless of it.
-const FETCH_BYTES: &str = "262144";
+const FETCH_KIB: u32 = 256;
+/// The same for a search. A broker answers one fetch at a time, so this is all that a round trip yields.
+const SEARCH_FETCH_KIB: u32 = 4096;
 
 /// What librdkafka sets for a whole client. Reads that differ in it cannot share one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(in crate::sink::kafka) struct FetchMode {
     /// Whether the client reads past open transactions, and returns aborted records.
     pub(in crate::sink::kafka) is_uncommitted: bool,
+    pub(in crate::sink::kafka) is_search: bool,
 }
 
 impl FetchMode {
@@ -30,6 +33,15 @@ impl FetchMode {
         } else {
             "read_committed"
         };
+        let fetch_kib = if self.is_search {
+            SEARCH_FETCH_KIB
+        } else {
+            FETCH_KIB
+        };
+        let fetch_bytes = (fetch_kib * 1024).to_string();
+        let queued_kib = (fetch_kib * 4).to_string();
+        let queued_records = (fetch_kib * 16).to_string();
+
         for (name, value) in [
             ("isolation.level", isolation),
             // A producer ID would take another request, and a permission.
@@ -40,12 +52,13 @@ impl FetchMode {
             ("enable.partition.eof", "true"),
             // By default, the client silently skips to the end if its position has been deleted.
             ("auto.offset.reset", "error"),
-            ("fetch.max.bytes", FETCH_BYTES),
+            ("fetch.max.bytes", &fetch_bytes),
+            ("max.partition.fetch.bytes", &fetch_bytes),
             // The client requires this to be no larger.
-            ("message.max.bytes", FETCH_BYTES),
+            ("message.max.bytes", &fetch_bytes),
             // These limits apply to all partitions together, because they share one queue.
-            ("queued.max.messages.kbytes", "1024"),
-            ("queued.min.messages", "4096"),
+            ("queued.max.messages.kbytes", &queued_kib),
+            ("queued.min.messages", &queued_records),
             // By default, the client pauses for a second whenever the prefetch queue is full.
             ("fetch.queue.backoff.ms", "1"),
             ("fetch.wait.max.ms", "10"),

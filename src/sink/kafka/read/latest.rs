@@ -200,7 +200,11 @@ impl Search {
         is_uncommitted: bool,
         mut read: impl FnMut(&Self, &Operation<'_>) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, ReadError> {
-        let (search, mode) = (self.clone(), FetchMode { is_uncommitted });
+        let search = self.clone();
+        let mode = FetchMode {
+            is_uncommitted,
+            ..FetchMode::default()
+        };
         let read = move |operation: &Operation<'_>| read(&search, operation);
         shared::run(self.settings.clone(), mode, self.timeout, read).await
     }

@@ -88,6 +88,12 @@ impl KafkaReader {
         self
     }
 
+    /// Makes the reader fetch much more at a time.
+    pub(crate) fn for_search(mut self) -> Self {
+        self.mode.is_search = true;
+        self
+    }
+
     /// See [`GroupQuery::has_workers`].
     pub(crate) async fn has_workers(
         &self,
