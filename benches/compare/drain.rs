@@ -23,7 +23,7 @@ const LARGE_BACKLOG: &str = "single-5m";
 /// Untuned Debezium is slow, so it runs on only two backlogs.
 const UNTUNED_BACKLOGS: [&str; 2] = ["single", "fifty"];
 const EXACTLY_ONCE_BACKLOGS: [&str; 2] = ["single", "fifty"];
-const BASELINE_BACKLOGS: [&str; 3] = ["single", "fifty", "1k"];
+const BASELINE_BACKLOGS: [&str; 4] = ["single", "fifty", "1k", "foreign"];
 const BASELINES: [Contender; 4] = [
     Contender::EagerReader,
     Contender::PacedReader,

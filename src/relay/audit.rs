@@ -87,7 +87,9 @@ pub struct Audit {
     /// The number of rows whose delivery is unknown, by reason.
     doubts: BTreeMap<Doubt, u64>,
     /// The reason that topics could not be read, if the audit continued without them.
-    read_failure: Option<String>,
+    pub(super) read_failure: Option<String>,
+    /// Whether a searched topic has ever had a record.
+    pub(super) has_used_topic: bool,
     /// Whether a row is missing, or is unknown although its topic was searched.
     pub(super) has_unmatched_rows: bool,
     /// The number of selected rows, not counting unmarked rows of polled tables.
@@ -217,8 +219,12 @@ impl Audit {
         counts.left_out = search.survey.excluded;
         let searched = search.names.iter().filter(|_| search.reader.is_some());
         let exists = |name: &String| (name.clone(), search.topics.contains_key(name));
+        let topics = search.topics.values();
+        let mut partitions = topics.flat_map(|topic| topic.partitions.values());
+        let has_used_topic = partitions.any(|partition| partition.end_offset > 0);
         let mut audit = Self {
             counts,
+            has_used_topic,
             topics: searched.map(exists).collect(),
             doubts: BTreeMap::new(),
             read_failure: search.read_failure.clone(),

@@ -255,7 +255,11 @@ impl Replay {
             table_selections(&self.tables),
             self.config.delivery,
         );
-        let mut rows = rows.filter(self.filter.as_deref()).first(limit);
+        let mut rows = rows.filter(self.filter.as_deref());
+        // Any other transform may drop any number of rows.
+        if self.config.transforms.is_router_only() {
+            rows = rows.first(limit);
+        }
         let mut count = 0;
         while count < limit
             && let Some(row) = rows.next(&mut self.translator).await?

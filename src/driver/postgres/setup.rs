@@ -324,6 +324,9 @@ impl Setup<'_> {
         for warning in warnings.chain(survey.unknown.iter().cloned()) {
             output.notice(&format_args!("warning: {}", warning.what));
         }
+        if situation.may_hide_loss() && !situation.slots.holding.exists() {
+            output.notice(&"warning: without a store, nothing shows whether this connector has run before; if it has, its slot was lost, so start outboxd instead, and follow what it prints");
+        }
         if situation.slots.recovery.exists() && !situation.slots.configured.has_position() {
             output.notice(&"warning: the replication slot was lost; to resume delivery, run `outboxd setup FILE --apply --resume`");
         }

@@ -180,7 +180,7 @@ impl EventSearch {
         assign_records(&mut events, &digests, &checksums, records);
         if selection.since.is_some() {
             let without_row = events.split_off(digests.len());
-            let deleted = keep_deleted_since(config, without_row, since, max_listed_ids);
+            let deleted = self.keep_deleted(config, without_row, since, max_listed_ids);
             events.extend(Box::pin(deleted).await?);
         }
 
@@ -196,6 +196,37 @@ impl EventSearch {
             LocatedEvent::new(event, state)
         });
         Ok((located.collect(), values.unwrap_or_default()))
+    }
+
+    /// Of the events without a selected row, returns those that are not known to be older than the period.
+    async fn keep_deleted(
+        &self,
+        config: &StoredEvents<'_>,
+        mut events: Vec<Whereabouts>,
+        since: Option<i64>,
+        max_listed_ids: usize,
+    ) -> Result<Vec<Whereabouts>, Failure> {
+        let is_earlier = |place: &Place| place.timestamp.is_some() && place.timestamp < since;
+        // A timestamp from a column need not be the time of writing.
+        if config.router.timestamp_column.is_none() {
+            events.retain(|event| !event.places.iter().any(is_earlier));
+        }
+
+        let mut existing = HashSet::new();
+        for part in events.chunks(max_listed_ids) {
+            let selection = Selection {
+                ids: part.iter().map(|event| event.id.clone()).collect(),
+                aggregates: self.selection.aggregates.clone(),
+                ..Selection::default()
+            };
+            let mut rows = Replay::open(config, &selection).await?;
+            let add = |row: AuditedRow<'_>| {
+                existing.insert(row.digest.id);
+            };
+            for_all_rows(&mut rows, add).await?;
+        }
+        events.retain(|event| !existing.contains(&IdHash::new(event.id.as_bytes())));
+        Ok(events)
     }
 
     /// Returns the state of an event that has a row, unless its records prove it.
@@ -332,32 +363,6 @@ impl Trace {
         })
         .await
     }
-}
-
-/// Of the events without a selected row, returns those that are not known to be older than the period.
-async fn keep_deleted_since(
-    config: &StoredEvents<'_>,
-    mut events: Vec<Whereabouts>,
-    since: Option<i64>,
-    max_listed_ids: usize,
-) -> Result<Vec<Whereabouts>, Failure> {
-    let is_earlier = |place: &Place| place.timestamp.is_some() && place.timestamp < since;
-    events.retain(|event| !event.places.iter().any(is_earlier));
-
-    let mut existing = HashSet::new();
-    for part in events.chunks(max_listed_ids) {
-        let selection = Selection {
-            ids: part.iter().map(|event| event.id.clone()).collect(),
-            ..Selection::default()
-        };
-        let mut rows = Replay::open(config, &selection).await?;
-        let add = |row: AuditedRow<'_>| {
-            existing.insert(row.digest.id);
-        };
-        for_all_rows(&mut rows, add).await?;
-    }
-    events.retain(|event| !existing.contains(&IdHash::new(event.id.as_bytes())));
-    Ok(events)
 }
 
 /// Returns whether a topic has the literal start and end of a template. A template that has neither

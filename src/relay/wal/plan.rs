@@ -344,7 +344,7 @@ impl Situation {
     }
 
     /// Returns whether a first start would leave out rows, although it cannot be told from a lost slot.
-    fn may_hide_loss(&self) -> bool {
+    pub(crate) fn may_hide_loss(&self) -> bool {
         let is_new = self.awaits_table || !self.has_publication;
         self.lacks_store
             && self.is_first_start_due()

@@ -421,6 +421,8 @@ async fn only_the_delivered_row_of_a_partitioned_outbox_is_deleted() {
 
         let mut setup = Setup::new(&database);
         setup.set("outboxd.cleanup.after", "1 second");
+        // A number proves a row only together with the connector's name.
+        setup.set("extended.headers.enabled", "true");
         let _outboxd = setup.start().await;
         database.execute(&insert("delivered")).await;
         assert_eq!(wait_until_deleted(&database, "delivered").await, "unsent");

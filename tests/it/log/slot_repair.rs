@@ -279,6 +279,18 @@ async fn connector_without_a_store_recognises_its_events_in_the_topic() {
     site.assert_command_repairs().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn connector_without_a_store_waits_although_its_delivered_rows_are_gone() {
+    let site = site_without_a_store().await;
+    lose_unrecorded_slot(&site).await;
+    site.execute("DELETE FROM outbox WHERE payload = '1'").await;
+
+    let setup = site.setup.run_command("setup", &[]);
+    assert!(setup.stderr.contains("its slot was lost"), "{setup}");
+    site.assert_waits("the outbox's topics have had records");
+    site.assert_command_repairs().await;
+}
+
 /// The first attempt's position is no sign of a first start.
 #[tokio::test(flavor = "multi_thread")]
 async fn connector_without_a_store_holds_a_position_until_the_topics_answer() {
@@ -312,9 +324,14 @@ async fn connector_without_a_store_holds_a_position_until_the_topics_answer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn connector_without_a_store_asks_if_it_cannot_read_the_topics() {
     let mut site = site_without_a_store().await;
-    site.execute(&write(1)).await;
     site.setup.set("outboxd.sink.type", "stdout");
+    site.execute(&insert_and_delete_sql("outbox", "gone")).await;
+    assert_eq!(site.setup.start().await.stop().await, 0);
+    site.database.wait_until_slot_is_free().await;
+    site.execute("SELECT pg_drop_replication_slot(current_database())")
+        .await;
 
+    site.execute(&write(1)).await;
     let (code, log) = site.setup.run_until_exit();
     assert!(code == 3 && log.contains("--resume"), "{code}: {log}");
     site.execute(&insert_and_delete_sql("outbox", "held")).await;

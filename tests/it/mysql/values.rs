@@ -274,7 +274,8 @@ async fn stored_values_are_the_same_however_they_are_read() {
             replay.assert_exit(0, &[]);
         }
         let records = outbox.wait_for(2).await;
-        assert!(records[0].value_text().contains("é😀 "));
+        let value: Value = serde_json::from_str(&records[0].value_text()).unwrap();
+        assert_eq!(value["wide"], "é😀 ");
         assert_eq!(records[0].value_text(), records[1].value_text());
     }
 }

@@ -130,8 +130,8 @@ pub(in crate::source::mysql) struct Identity {
     pub(in crate::source::mysql) key: SortKey,
     /// The table, with the hint for the key's index.
     pub(in crate::source::mysql) source: String,
-    /// Whether the key has such an index.
-    pub(in crate::source::mysql) is_unique: bool,
+    /// Whether the key is unique, and its index supplies its order.
+    pub(in crate::source::mysql) has_ordered_index: bool,
     /// A condition that is always true, and that no index covers. Without it, a small table is
     /// read in full despite the hint, which waits for every uncommitted row.
     uncovered: String,
@@ -152,7 +152,7 @@ impl Identity {
         Ok(Self {
             key: SortKey::new(layout, names, true)?,
             source: quote_table(layout.name()) + &hint.unwrap_or_default(),
-            is_unique: index.is_some(),
+            has_ordered_index: index.is_some_and(|index| !index.has_prefix),
             uncovered: uncovered.unwrap_or_default(),
         })
     }

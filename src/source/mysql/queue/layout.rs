@@ -26,6 +26,8 @@ pub(in crate::source::mysql) struct Layout {
 pub(in crate::source::mysql) struct Index {
     pub(in crate::source::mysql) name: String,
     pub(in crate::source::mysql) is_unique: bool,
+    /// Whether it has only the start of a column, and so cannot supply the order.
+    pub(in crate::source::mysql) has_prefix: bool,
     pub(in crate::source::mysql) columns: Vec<String>,
 }
 
@@ -99,11 +101,16 @@ impl Layout {
                 unusable.push(name.to_owned());
             }
             let column = column.unwrap_or_default().to_owned();
+            let has_prefix = row.text(7).is_some();
             match layout.indexes.iter_mut().find(|it| it.name == name) {
-                Some(index) => index.columns.push(column),
+                Some(index) => {
+                    index.columns.push(column);
+                    index.has_prefix |= has_prefix;
+                }
                 None => layout.indexes.push(Index {
                     name: name.to_owned(),
                     is_unique: row.text(1) == Some("0"),
+                    has_prefix,
                     columns: vec![column],
                 }),
             }

@@ -112,7 +112,8 @@ impl Scan {
 
         // With a condition, another index may suit a page better, and the server would sort the values.
         let identity = Identity::new(&layout, &key)?;
-        let is_range = identity.is_unique && order == key && selection.conditions.is_empty();
+        let is_range =
+            identity.has_ordered_index && order == key && selection.conditions.is_empty();
         Ok(Self {
             form: RowForm::new(identity, &columns, places),
             order: SortKey::new(&layout, &order, is_steady)?,

@@ -23,6 +23,7 @@ use crate::relay::wal::findings::resume_fix;
 use crate::relay::wal::{OlderRows, OlderRowsVerdict, Survey};
 use crate::source::advisory::Advisory;
 use crate::source::postgres::{Database, StreamFacts};
+use crate::source::table::OutboxFacts;
 
 /// The time for which one statement may search the slot or a table.
 const SEARCH_TIME: Duration = Duration::from_secs(10);
@@ -69,7 +70,7 @@ pub(crate) fn judge_older_rows(
     let config = survey.config().clone();
     let stream = survey.facts.stream.clone();
     let store = Store::of(&survey.state);
-    let is_held = survey.situation.slots.holding.has_position();
+    let is_held = survey.situation.slots.holding.exists();
 
     run_on_thread(move || async move { Box::pin(judge(&config, &stream, store, is_held)).await })
 }
@@ -92,7 +93,10 @@ async fn judge(
     let slot = match stream.slot {
         Some(_) => &source.slot,
         None if is_held => &holding_slot,
-        None => return judge_missing_slot_briefly(config, database).await,
+        None if has_any_row(&database, &outboxes).await? => {
+            return judge_missing_slot_briefly(config, database).await;
+        }
+        None => return Ok(OlderRowsVerdict::default()),
     };
 
     // A table that cannot be searched may have such rows, and no snapshot could read them.
@@ -141,6 +145,16 @@ async fn judge(
     })
 }
 
+/// A table that cannot be read may have rows.
+async fn has_any_row(database: &Database, outboxes: &[&OutboxFacts]) -> Result<bool, Failure> {
+    for outbox in outboxes {
+        if database.has_rows(&outbox.table).await.unless_refused()? != Some(false) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Fails unless the topics answer soon, so that the caller holds a position before it waits for them.
 async fn judge_missing_slot_briefly(
     config: &PostgresSettings,
@@ -161,17 +175,19 @@ async fn judge_missing_slot(
     config: &PostgresSettings,
     database: Database,
 ) -> Result<OlderRowsVerdict, Failure> {
-    const UNKNOWN: &str =
-        "and outboxd cannot read from the broker whether it has events of the outbox";
-    let evidence = match Box::pin(audit_rows(config, database)).await {
-        Ok(Some(result)) if result.audit.counts.delivered > 0 => {
+    let audit = match Box::pin(audit_rows(config, database)).await {
+        Err(error) if error.class().is_transient() => return Err(error),
+        result => result.ok().flatten().map(|result| result.audit),
+    };
+
+    // Rows without a record prove nothing: those with one may be deleted, expired or outside the sample.
+    let evidence = match audit {
+        Some(audit) if audit.counts.delivered > 0 => {
             "although the topics have events of the outbox"
         }
-        Ok(Some(result)) if Topics::of(&result) != Topics::Unknown => {
-            return Ok(OlderRowsVerdict::default());
-        }
-        Err(error) if error.class().is_transient() => return Err(error),
-        Ok(_) | Err(_) => UNKNOWN,
+        Some(audit) if audit.has_used_topic => "although the outbox's topics have had records",
+        Some(audit) if audit.read_failure.is_none() => return Ok(OlderRowsVerdict::default()),
+        _ => "and outboxd cannot tell from the broker whether this is a first start",
     };
 
     let slot = &config.source.slot;
@@ -183,19 +199,6 @@ async fn judge_missing_slot(
         shows_lost_slot: true,
         ..OlderRowsVerdict::default()
     })
-}
-
-impl Topics {
-    fn of(result: &GapAudit) -> Self {
-        let counts = &result.audit.counts;
-        let has_unknown_rows = counts.unknown_rows() > 0 || result.omission().is_some();
-        match (counts.missing, counts.delivered) {
-            (0, 0) if has_unknown_rows => Self::Unknown,
-            (0, _) => Self::LackNone,
-            (_, 0) => Self::LackAll,
-            _ => Self::LackSome,
-        }
-    }
 }
 
 impl Store {
@@ -257,8 +260,18 @@ async fn audit_rows(
 }
 
 async fn compare_topics(config: &PostgresSettings, database: Database) -> Result<Topics, Failure> {
-    let result = audit_rows(config, database).await?;
-    Ok(result.as_ref().map_or(Topics::Unknown, Topics::of))
+    let Some(result) = audit_rows(config, database).await? else {
+        return Ok(Topics::Unknown);
+    };
+
+    let counts = &result.audit.counts;
+    let has_unknown_rows = counts.unknown_rows() > 0 || result.omission().is_some();
+    Ok(match (counts.missing, counts.delivered) {
+        (0, 0) if has_unknown_rows => Topics::Unknown,
+        (0, _) => Topics::LackNone,
+        (_, 0) => Topics::LackAll,
+        _ => Topics::LackSome,
+    })
 }
 
 fn describe(

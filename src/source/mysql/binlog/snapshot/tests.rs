@@ -239,6 +239,7 @@ fn key_is_unique_and_has_no_null() {
         [("id", false), ("id time", true), ("id", true)].map(|(columns, is_unique)| Index {
             name: format!("{columns} {is_unique}"),
             is_unique,
+            has_prefix: false,
             columns: columns.split(' ').map(str::to_owned).collect(),
         });
 
