@@ -15,7 +15,8 @@ use crate::config::{ConfigFinding, LoadedConnector};
 use crate::driver::check_connector;
 use crate::model::finding::{Finding, FindingSubject, Severity};
 use crate::model::{Cause, Fix, ProblemSeverity, quantity};
-use crate::spelling::spell;
+use crate::relay::recovery_command;
+use crate::spelling::{Spelling, spell};
 
 /// Each check has a few sessions, and can need a replication slot for a moment.
 const CONCURRENT_CHECKS: usize = 4;
@@ -62,6 +63,7 @@ impl CheckArgs {
                 Ok(Ok(checked)) => checked,
                 Err(error) => return print_error(&error, Exit::Failed),
                 Ok(Err(errors)) => {
+                    Spelling::default().select_for_process();
                     print_error(
                         &format_args!("{}: {errors}", connector.display()),
                         Exit::Usage,
@@ -77,6 +79,9 @@ impl CheckArgs {
                     continue;
                 }
             };
+            // The last file that was loaded has selected its own.
+            recovery_command::spelling(&loaded.config).select_for_process();
+
             // A finding about a first start includes the configuration's warning.
             let mut findings =
                 Vec::from_iter(loaded.warnings.iter().map(ConfigFinding::to_warning));

@@ -28,8 +28,8 @@ pub(super) struct SetupArgs {
     #[arg(long)]
     apply: bool,
     /// Hand the replication slot to this connector, although another one that has stopped is on
-    /// record. The other one is then refused. If `check` asks whether the rows from before the slot
-    /// have been sent, this answers that they have.
+    /// record. The other one is then refused. If `check` asks about the rows from before the slot, this
+    /// answers that they need not be sent.
     #[arg(long)]
     take_over: bool,
     /// Only convert the inactive replication slot from another plug-in, such as decoderbufs, to

@@ -324,9 +324,6 @@ impl Setup<'_> {
         for warning in warnings.chain(survey.unknown.iter().cloned()) {
             output.notice(&format_args!("warning: {}", warning.what));
         }
-        if situation.may_hide_loss() && !situation.slots.holding.exists() {
-            output.notice(&"warning: without a store, nothing shows whether this connector has run before; if it has, its slot was lost, so start outboxd instead, and follow what it prints");
-        }
         if situation.slots.recovery.exists() && !situation.slots.configured.has_position() {
             output.notice(&"warning: the replication slot was lost; to resume delivery, run `outboxd setup FILE --apply --resume`");
         }
@@ -340,6 +337,9 @@ impl Setup<'_> {
             return Ok(Err(refusal));
         }
         let resumes = self.request.resumes;
+        if let Some(doubt) = survey.missing_slot_finding().filter(|_| !is_taken_over) {
+            return Ok(Err(doubt.to_string()));
+        }
         if situation.is_slot_lost() && !resumes || situation.slots.configured == Slot::Foreign {
             let reasons = Vec::from_iter(survey.slot_findings().iter().map(Finding::to_string));
             return Ok(Err(reasons.join(". Also: ")));

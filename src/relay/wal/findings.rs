@@ -44,7 +44,6 @@ pub(super) use new_outboxes::NewOutboxes;
 pub(crate) use operations::{check_addable, check_omitted_operations, check_publishable};
 pub(super) use other_tables::describe_ignored_tables;
 pub(crate) use recovery_slot::check_recovery_slot_left;
-pub(in crate::relay) use recovery_slot::resume_fix;
 pub(super) use recovery_slot::{add_recovery_slot, repair_finding};
 pub(super) use schema_guard::SchemaGuard;
 pub(crate) use server::{check_standbys, check_synchronous_standby_names};

@@ -362,6 +362,10 @@ impl WalPreflight<'_, '_> {
         if !slots.holding.exists() && database.slot_facts(&holding_slot).await?.is_some() {
             return Ok(Effect::Outdated);
         }
+        // The next survey, after the hold, no longer has this evidence.
+        if let Some(finding) = verdict.finding.as_ref().filter(|_| verdict.shows_lost_slot) {
+            tracing::warn!("{}", finding.what);
+        }
         survey.set_older_rows(verdict);
         Ok(Effect::StillValid)
     }

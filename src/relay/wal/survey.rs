@@ -306,6 +306,9 @@ impl Survey {
         if self.situation.is_repair_due() {
             return vec![findings::repair_finding(config)];
         }
+        if self.missing_slot_finding().is_some() {
+            return Vec::new();
+        }
 
         let mut of_slot = findings::check_slot(stream, &self.stored, config, self.slot_use);
         findings::add_recovery_slot(
@@ -316,6 +319,13 @@ impl Survey {
             config,
         );
         of_slot
+    }
+
+    /// Explains why a missing slot may be a lost one, although nothing is stored. It is among the
+    /// [findings of the trials](Self::trial_findings).
+    pub(crate) fn missing_slot_finding(&self) -> Option<&Finding> {
+        let is_missing = !self.situation.slots.configured.exists();
+        self.older_rows_finding.as_ref().filter(|_| is_missing)
     }
 
     /// Describes the holding slot.

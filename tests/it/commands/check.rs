@@ -287,3 +287,31 @@ async fn scheme_of_a_broker_is_ignored_as_by_the_java_client() {
     setup.set_kafka_address(&format!("http://{}", Services::without_postgres().kafka));
     check(&setup).assert_exit(0, &[]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_of_several_files_gets_its_own_commands() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let name = &database.name;
+    database
+        .execute(&format!(
+            "CREATE PUBLICATION {name} FOR TABLE outbox;
+             CREATE ROLE {name} LOGIN REPLICATION PASSWORD 'relay'; GRANT SELECT ON outbox TO {name}"
+        ))
+        .await;
+    let setups = [(); 2].map(|()| {
+        let mut setup = Setup::new(&database);
+        setup.set("database.user", name);
+        setup.set("database.password", "relay");
+        setup
+    });
+
+    // Each is told how to get a store.
+    let other = setups[1].write_connector_file();
+    let output = setups[0].run_command("check", &[other.to_str().unwrap(), "--json"]);
+    assert_eq!(output.stdout.lines().count(), 2, "{output}");
+    for line in output.stdout.lines() {
+        let report: serde_json::Value = serde_json::from_str(line).unwrap();
+        let command = format!("outboxd setup {}", report["origin"].as_str().unwrap());
+        assert!(line.contains(&command), "{output}");
+    }
+}

@@ -285,10 +285,52 @@ async fn connector_without_a_store_waits_although_its_delivered_rows_are_gone() 
     lose_unrecorded_slot(&site).await;
     site.execute("DELETE FROM outbox WHERE payload = '1'").await;
 
-    let setup = site.setup.run_command("setup", &[]);
-    assert!(setup.stderr.contains("its slot was lost"), "{setup}");
-    site.assert_waits("the outbox's topics have had records");
+    let evidence = "the outbox's topics have had records";
+    site.setup
+        .run_command("check", &[])
+        .assert_exit(3, &[evidence]);
+    let setup = site.setup.run_command("setup", &["--apply"]);
+    assert!(
+        setup.code != 0 && setup.stderr.contains(evidence),
+        "{setup}"
+    );
+    assert_eq!(slots(&site.database).await, None);
+
+    site.assert_waits(evidence);
     site.assert_command_repairs().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn setup_takes_the_answer_that_a_used_topic_is_no_sign_of_a_loss() {
+    let site = site_without_a_store().await;
+    lose_unrecorded_slot(&site).await;
+
+    let admin = format!(
+        "postgres://postgres:postgres@localhost:{}",
+        site.servers[0].port()
+    );
+    site.setup
+        .run_command("setup", &["--apply", "--take-over", "--as", &admin])
+        .assert_exit(0, &["done: replication slot"]);
+    site.execute(&write(3)).await;
+    let _outboxd = site.setup.start().await;
+    site.database.wait_until_confirmed().await;
+    assert_eq!(site.read_versions()["k1"], [1, 3]);
+}
+
+/// The new slot says nothing about the start of the loss.
+#[tokio::test(flavor = "multi_thread")]
+async fn connector_without_a_store_audits_the_lost_rows_of_a_recreated_slot() {
+    let site = site_without_a_store().await;
+    lose_unrecorded_slot(&site).await;
+    site.assert_waits("holds every event");
+
+    site.execute(&write(3)).await;
+    site.execute("SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')")
+        .await;
+    let outboxd = site.setup.start().await;
+    let gap = wait_for_open_gap(&outboxd, "missing").await;
+    assert_eq!(gap.missing, 10, "{gap:?}");
 }
 
 /// The first attempt's position is no sign of a first start.
@@ -306,6 +348,7 @@ async fn connector_without_a_store_holds_a_position_until_the_topics_answer() {
         site.setup.set_kafka_address(&absent_broker.address());
         let mut outboxd = site.setup.spawn();
         outboxd.wait_for_log("which holds position").await;
+        outboxd.wait_for_cause("broker_unavailable").await;
         site.execute(&insert_and_delete_sql("outbox", "held")).await;
         outboxd.kill();
         site.setup.set_kafka_address(&site.database.services.kafka);

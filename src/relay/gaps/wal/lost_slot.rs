@@ -137,7 +137,8 @@ impl Gaps {
         };
         let loss = Loss {
             has_recovery_slot: *slot == self.source().slot.recovery(),
-            is_invalidated: lost.is_some_and(|slot| slot.is_lost()),
+            is_invalidated: lost.as_ref().is_some_and(|slot| slot.is_lost()),
+            is_recreated: lost.is_some_and(|slot| slot.has_position()),
             obstacle,
         };
         Ok(self.tracker_for_change().hold(&now, loss))

@@ -61,7 +61,7 @@ pub(crate) fn add_recovery_slot(
 }
 
 /// Returns the steps of the runbook `slot-lost`.
-pub(in crate::relay) fn resume_fix(config: &PostgresSettings) -> Fix {
+pub(super) fn resume_fix(config: &PostgresSettings) -> Fix {
     advice(resume_steps(config))
 }
 

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
+use tracing::instrument::WithSubscriber;
+use tracing::subscriber::NoSubscriber;
 
 use super::audit::{BRIEF_AUDIT_TIMEOUT, audit_within_limits};
 use crate::config::PostgresSettings;
@@ -19,7 +21,6 @@ use crate::relay::gaps::resolve::resolver::{AUDIT_LOCK, run_on_thread};
 use crate::relay::gaps::wal::State;
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::relay::recovery_command::command;
-use crate::relay::wal::findings::resume_fix;
 use crate::relay::wal::{OlderRows, OlderRowsVerdict, Survey};
 use crate::source::advisory::Advisory;
 use crate::source::postgres::{Database, StreamFacts};
@@ -54,11 +55,17 @@ enum Topics {
 
 /// Adds the verdict to a command's survey, if a start would need one.
 pub(crate) async fn review_older_rows(survey: &mut Survey) {
-    if !survey.situation.may_owe_older_rows() {
+    let may_hide_loss = survey.situation.may_hide_loss() && survey.facts.role.is_some();
+    if !survey.situation.may_owe_older_rows() && !may_hide_loss {
         return;
     }
     match judge_older_rows(survey).await {
+        // Only `run` takes the slot for lost, because it also holds a position.
+        Ok(verdict) if may_hide_loss => survey.older_rows_finding = verdict.finding,
         Ok(verdict) => survey.set_older_rows(verdict),
+        Err(error) if error.cause() == Cause::BrokerUnavailable && may_hide_loss => {
+            survey.older_rows_finding = Some(wait_for_topics(survey.config()));
+        }
         Err(error) => survey.note_unknown("the slot has every row of the outbox", error),
     }
 }
@@ -162,12 +169,17 @@ async fn judge_missing_slot_briefly(
 ) -> Result<OlderRowsVerdict, Failure> {
     let verdict = Box::pin(judge_missing_slot(config, database));
     let verdict = timeout(BRIEF_AUDIT_TIMEOUT, verdict).await;
-    verdict.unwrap_or_else(|_| {
-        Err(Failure::NotYet(format!(
-            "replication slot {} is missing; waiting for the topics to show whether this is a first start",
-            config.source.slot
-        )))
-    })
+    verdict.unwrap_or_else(|_| Err(wait_for_topics(config).into()))
+}
+
+fn wait_for_topics(config: &PostgresSettings) -> Finding {
+    let message = format!(
+        "Replication slot {} is missing. Only the topics can show whether this is a first start, and they \
+         have not been read yet.",
+        config.source.slot
+    );
+    let fix = advice("make sure that the brokers can be reached");
+    Finding::wait(message, fix).with_cause(Cause::BrokerUnavailable)
 }
 
 /// Without a store, only the topics can tell a first start from a lost slot. If they cannot, a person must.
@@ -175,7 +187,13 @@ async fn judge_missing_slot(
     config: &PostgresSettings,
     database: Database,
 ) -> Result<OlderRowsVerdict, Failure> {
-    let audit = match Box::pin(audit_rows(config, database)).await {
+    // The audit's own warnings are for a person who is about to send rows.
+    let audit = Box::pin(audit_rows(config, database)).with_subscriber(NoSubscriber::new());
+    let audit = match audit.await {
+        Err(Failure::NotYet(reason)) => {
+            tracing::debug!("The audit has failed: {reason}.");
+            return Err(wait_for_topics(config).into());
+        }
         Err(error) if error.class().is_transient() => return Err(error),
         result => result.ok().flatten().map(|result| result.audit),
     };
@@ -192,8 +210,12 @@ async fn judge_missing_slot(
 
     let slot = &config.source.slot;
     let message = format!("Replication slot {slot} is missing, {evidence}.");
-    tracing::warn!("{message}");
-    let finding = Finding::error(message, resume_fix(config));
+    let fix = advice(format!(
+        "start outboxd, which holds a position and prints the next step; only at a first start, or after a \
+         change of slot.name, run `{}` instead, which leaves the rows out",
+        command(config, "setup", "--apply --take-over")
+    ));
+    let finding = Finding::error(message, fix);
     Ok(OlderRowsVerdict {
         finding: Some(finding.with_cause(Cause::PositionLost)),
         shows_lost_slot: true,

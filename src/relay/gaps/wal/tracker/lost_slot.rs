@@ -12,6 +12,8 @@ pub(in crate::relay::gaps::wal) struct Loss {
     /// Whether that is the recovery slot, and not a snapshot's holding slot.
     pub(in crate::relay::gaps::wal) has_recovery_slot: bool,
     pub(in crate::relay::gaps::wal) is_invalidated: bool,
+    /// Whether somebody has created the lost slot again.
+    pub(in crate::relay::gaps::wal) is_recreated: bool,
     /// The circumstance in which the store or the settings forbid a repair that nobody has asked for.
     pub(in crate::relay::gaps::wal) obstacle: Option<&'static str>,
 }
@@ -30,8 +32,10 @@ impl Tracker {
             return None;
         }
         if known.is_none() {
-            // This process has expected a first start, before which nothing would have been delivered.
-            self.passed.take_if(|mark| mark.lsn > 0);
+            // This process has expected a first start, before which nothing would have been delivered, or
+            // has taken its mark from the new slot.
+            self.passed
+                .take_if(|mark| mark.lsn > 0 || loss.is_recreated);
             self.streamed.interrupt();
         }
 
