@@ -69,15 +69,11 @@ pub async fn slot_is_renamed_without_a_record(source: Box<dyn Source>) {
     deployment.source.execute(&sql).await;
     deployment.set("slot.name", &format!("{old}_new"));
     deployment.set("snapshot.mode", "no_data");
-    deployment.relay.spawn();
-    wait_for_refused_comment(&deployment).await;
-    let message = wait_for_problem(&deployment, "slot_abandoned").await;
-    deployment.stop().await;
+    let (code, log) = deployment.relay.setup.run_until_exit();
+    assert_eq!(code, 3, "{log}");
 
-    deployment.set(
-        "slot.name",
-        find_between(&message, "slot.name=", " ").expect(&message),
-    );
+    let former = find_between(&log, "run it with slot.name=", " ").expect(&log);
+    deployment.set("slot.name", former);
     deployment.start().await;
     deployment.wait_for_last_event().await;
     deployment.assert_commands_agree().await;

@@ -184,12 +184,18 @@ async fn blocked_checks_do_not_accumulate_sessions() {
         (cancelled > 0).then_some(())
     })
     .await;
-    let sessions = database
-        .query_text(
-            "SELECT count(*)::text FROM pg_stat_activity WHERE application_name = 'outboxd'",
-        )
-        .await;
-    assert_eq!(sessions.as_deref(), Some("2"), "{}", outboxd.log());
+    // The search for unlisted tables has a third session from time to time.
+    let count = "SELECT count(*)::text FROM pg_stat_activity WHERE application_name = 'outboxd'";
+    eventually(
+        "only the stream and the monitor have a session",
+        async || {
+            database
+                .query_text(count)
+                .await
+                .filter(|count| count == "2")
+        },
+    )
+    .await;
     lock_holder
         .batch_execute("ROLLBACK")
         .await

@@ -329,8 +329,8 @@ async fn connector_without_a_store_audits_the_lost_rows_of_a_recreated_slot() {
     site.execute("SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')")
         .await;
     let outboxd = site.setup.start().await;
-    let gap = wait_for_open_gap(&outboxd, "missing").await;
-    assert_eq!(gap.missing, 10, "{gap:?}");
+    let gap = wait_for_open_gap(&outboxd, "unknown").await;
+    assert!(gap.description.contains("unknown delivery: 10 "), "{gap:?}");
 }
 
 /// The first attempt's position is no sign of a first start.

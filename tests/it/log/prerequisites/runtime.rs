@@ -8,8 +8,8 @@ use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services, post
 use crate::support::topic;
 
 /// Waits for the connector to fail, then checks the message, health endpoints and metrics.
-/// Also asserts that outboxd does not modify the slot or the publication, except that it may record
-/// the interruption.
+/// Also asserts that outboxd does not modify the slot or the publication, except for its record of
+/// gaps, which an audit or the interruption can change.
 async fn assert_connector_fails(outboxd: &Outboxd, database: &TestDatabase, expected: &[&str]) {
     let body = eventually("the connector fails", async || {
         let (code, body) = outboxd.get("/health/ready").await;
@@ -17,8 +17,13 @@ async fn assert_connector_fails(outboxd: &Outboxd, database: &TestDatabase, expe
     })
     .await;
     let state = async || {
-        let state = replication_state(database).await;
-        state.map(|state| state.replace(r#",\"is_interrupted\":true"#, ""))
+        let state = replication_state(database).await.unwrap();
+        let mut state: serde_json::Value = serde_json::from_str(&state).unwrap();
+        for publication in state["publications"].as_array_mut().into_iter().flatten() {
+            let comment = publication["comment"].as_str().unwrap_or_default();
+            publication["comment"] = comment.split("outboxd gaps of").next().into();
+        }
+        state
     };
     let before = state().await;
     for fragment in expected {

@@ -6,10 +6,11 @@ use crate::guarantee::deployment::{Deployment, OUTBOX, Rows, find_between};
 use crate::guarantee::relay::Verdict;
 use crate::support::missing_events::run_as_printed;
 
-/// Loses the slot and one event, and returns the log of the start that is then refused.
+/// Loses the slot and one event of an outbox that deletes its rows, and returns the log of the start that is
+/// then refused.
 async fn lose_slot(deployment: &mut Deployment) -> String {
     deployment.start().await;
-    deployment.write(OUTBOX, 2, Rows::Kept).await;
+    deployment.write(OUTBOX, 2, Rows::Deleted).await;
     deployment.wait_for_last_event().await;
     deployment.stop().await;
 
