@@ -56,7 +56,7 @@ pub(crate) use event::{OwnedRecord, PeekVisitor};
 pub(crate) use gaps::ledger::Gap;
 pub(crate) use gaps::resolve::{
     AuditAttempt, ExpectedGap, GapForecast, GapList, StoredGaps, judge_older_rows,
-    review_older_rows,
+    review_missing_slot, review_older_rows,
 };
 pub(crate) use gaps::wal::{
     Place as StorePlace, State as WalState, Stored as StoredState, WalStore,

@@ -22,7 +22,9 @@ use crate::driver::setup::{admit, check_new_table, sql_comment};
 use crate::driver::{CommandError, Output, SetupRequest};
 use crate::model::finding::Finding;
 use crate::relay::wal::{OlderRows, Slot, Survey, Trial};
-use crate::relay::{Failure, StorePlace, WalStore, review_older_rows, with_blocker_reports};
+use crate::relay::{
+    Failure, StorePlace, WalStore, review_missing_slot, review_older_rows, with_blocker_reports,
+};
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{
     Backend, Database, Password, SourceError, SourceOptions, password_verifier,
@@ -200,7 +202,7 @@ impl Setup<'_> {
         // A dump has no roles, and often no privileges. The slot comes last, so that a failure can be retried.
         let should_apply = self.request.should_apply;
         if is_copy && should_apply {
-            let steps = Box::pin(self.plan_for_slot(&database)).await;
+            let steps = Box::pin(self.plan_for_slot(&database, &options)).await;
             let steps = steps.map_err(CommandError::failed)?;
             self.apply_steps(&database, steps).await?;
             current = survey(&database, config)
@@ -281,7 +283,7 @@ impl Setup<'_> {
         let plan_future = async {
             let database = self.connect(&options).await?;
             let steps = match &config.polling {
-                None => Box::pin(self.plan_for_slot(&database)).await?,
+                None => Box::pin(self.plan_for_slot(&database, &options)).await?,
                 Some(polling) => {
                     let facts = PollSetupState::inspect(&database, config, polling, output).await?;
                     facts.and_then(|facts| polled::plan_steps(Some(&facts), config, polling))
@@ -300,6 +302,7 @@ impl Setup<'_> {
     async fn plan_for_slot(
         &self,
         database: &Database,
+        login: &SourceOptions,
     ) -> Result<Result<Vec<SetupStep>, String>, SourceError> {
         let Self { config, output, .. } = *self;
         let mut survey = survey(database, config).await?;
@@ -312,6 +315,9 @@ impl Setup<'_> {
             survey.try_or_note(database, trial).await;
         }
         review_older_rows(&mut survey).await;
+        if !self.request.takes_over {
+            review_missing_slot(&mut survey, login).await;
+        }
         let Survey {
             situation,
             facts,
@@ -337,7 +343,7 @@ impl Setup<'_> {
             return Ok(Err(refusal));
         }
         let resumes = self.request.resumes;
-        if let Some(doubt) = survey.missing_slot_finding().filter(|_| !is_taken_over) {
+        if let Some(doubt) = survey.missing_slot_finding() {
             return Ok(Err(doubt.to_string()));
         }
         if situation.is_slot_lost() && !resumes || situation.slots.configured == Slot::Foreign {

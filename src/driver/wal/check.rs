@@ -15,12 +15,12 @@ use crate::relay::findings::{TopicSample, check_keys};
 use crate::relay::wal::findings::conversion::{unconverted_finding, unconverted_slot};
 use crate::relay::wal::findings::{cannot_tell, check_changed_deletes, existing_rows_warning};
 use crate::relay::wal::{
-    Convertibility, DueStart, Survey, check_existing_rows, check_standby_lag, check_waiting_events,
-    decode_external_slot, external_slot_finding,
+    Convertibility, DueStart, Outcome, Survey, check_existing_rows, check_standby_lag,
+    check_waiting_events, decode_external_slot, external_slot_finding,
 };
 use crate::relay::{
     ExpectedGap, Failure, GapForecast, GapList, StoredEvents, WalStore, inspect_server,
-    review_older_rows,
+    review_missing_slot, review_older_rows,
 };
 use crate::source::postgres::findings::{diagnose_login, diagnose_replication_login};
 use crate::source::postgres::{Database, Facts, SnapshotMode, StreamFacts, try_replication_login};
@@ -55,6 +55,9 @@ pub(super) async fn check_database(
     }
 
     review_older_rows(&mut survey).await;
+    if outcome == Outcome::FirstStart {
+        review_missing_slot(&mut survey, source).await;
+    }
 
     let facts = &survey.facts;
     findings.extend(survey.owner_finding());

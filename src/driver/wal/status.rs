@@ -17,7 +17,8 @@ use crate::model::{Cause, OldestEvent, Operations, SlotView};
 use crate::relay::wal::findings::check_omitted_operations;
 use crate::relay::wal::{Outcome, Survey, check_standby_lag};
 use crate::relay::{
-    ExpectedGap, GapForecast, GapList, WalStore, inspect_server, review_older_rows,
+    ExpectedGap, GapForecast, GapList, WalStore, inspect_server, review_missing_slot,
+    review_older_rows,
 };
 use crate::source::advisory::Advisory;
 use crate::source::postgres::findings::diagnose_login;
@@ -80,6 +81,9 @@ async fn fetch_status(
     let mut survey = Survey::for_command(&database, &WalStore::for_command(config), facts).await?;
     let outcome = survey.rehearse(&database).await;
     review_older_rows(&mut survey).await;
+    if outcome == Outcome::FirstStart {
+        review_missing_slot(&mut survey, source).await;
+    }
     let facts = &survey.facts;
 
     let mut unchecked = survey.unknown.clone();

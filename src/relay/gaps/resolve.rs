@@ -22,7 +22,9 @@ pub(in crate::relay) use changes::ChangeLogGaps;
 pub(crate) use list::GapList;
 pub(in crate::relay) use resolver::start;
 pub(in crate::relay) use wal::WalGaps;
-pub(crate) use wal::{ExpectedGap, GapForecast, judge_older_rows, review_older_rows};
+pub(crate) use wal::{
+    ExpectedGap, GapForecast, judge_older_rows, review_missing_slot, review_older_rows,
+};
 
 use super::ledger::{Dismissal, Gap};
 use crate::clock;

@@ -252,7 +252,7 @@ impl Situation {
             ),
             (is_unrecorded && record.is_marked, Step::Try(Trial::SlotAge)),
             (
-                self.may_hide_loss() || self.may_owe_older_rows() && self.obstacle().is_none(),
+                (self.may_hide_loss() || self.may_owe_older_rows()) && self.obstacle().is_none(),
                 Step::JudgeOlderRows,
             ),
             (
@@ -351,7 +351,6 @@ impl Situation {
             && !self.takes_snapshot
             && !self.drops_slot_on_stop
             && !is_new
-            && self.obstacle().is_none()
     }
 
     /// Returns whether the existing rows must be sent although the configured slot exists. Such a snapshot

@@ -109,7 +109,10 @@ async fn assert_database_is_as_before_setup(role: Role) {
     // Any remaining state would take this event for a loss.
     database.insert_unchecked_event("CLM-2", "{}").await;
     if role == Role::WithEmptyPublication {
+        // The store is gone, and the topics look as they would after a lost slot.
         let output = setup.run_command("setup", &["--apply", "--as", &url]);
+        assert_refused(&output, "--apply --take-over");
+        let output = setup.run_command("setup", &["--apply", "--take-over", "--as", &url]);
         output.assert_exit(0, &[]);
     }
     deliver_one(&setup, &database).await;

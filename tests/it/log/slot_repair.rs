@@ -309,6 +309,22 @@ async fn setup_takes_the_answer_that_a_used_topic_is_no_sign_of_a_loss() {
         "postgres://postgres:postgres@localhost:{}",
         site.servers[0].port()
     );
+
+    // The question must not depend on the connector's own login or privileges.
+    let role = &site.database.name;
+    for (damage, repair) in [("NOLOGIN", "LOGIN"), ("NOREPLICATION", "REPLICATION")] {
+        site.execute(&format!("ALTER ROLE {role} {damage}")).await;
+        let refusal = site
+            .setup
+            .run_command("setup", &["--apply", "--as", &admin]);
+        refusal.assert_exit(3, &[]);
+        assert!(
+            refusal.stderr.contains("the topics have events"),
+            "{refusal}"
+        );
+        site.execute(&format!("ALTER ROLE {role} {repair}")).await;
+    }
+
     site.setup
         .run_command("setup", &["--apply", "--take-over", "--as", &admin])
         .assert_exit(0, &["done: replication slot"]);
@@ -316,6 +332,19 @@ async fn setup_takes_the_answer_that_a_used_topic_is_no_sign_of_a_loss() {
     let _outboxd = site.setup.start().await;
     site.database.wait_until_confirmed().await;
     assert_eq!(site.read_versions()["k1"], [1, 3]);
+}
+
+/// The sample of a large table may lack the rows whose topics were used.
+#[tokio::test(flavor = "multi_thread")]
+async fn connector_without_a_store_asks_unless_it_has_seen_the_topics_of_all_rows() {
+    let mut site = site_without_a_store().await;
+    site.execute(&write(1)).await;
+    let check = site.setup.run_command("check", &[]);
+    assert!(!check.stdout.contains("first start"), "{check}");
+
+    site.setup.set("outboxd.gaps.audit.max.bytes", "1");
+    let check = site.setup.run_command("check", &[]);
+    check.assert_exit(3, &["cannot tell whether this is a first start"]);
 }
 
 /// The new slot says nothing about the start of the loss.

@@ -33,12 +33,8 @@ pub(super) async fn is_left_to_run(database: &Database, survey: &Survey) -> bool
         return false;
     }
 
-    for outbox in &facts.stream.tables {
-        if !matches!(database.has_rows(&outbox.table).await, Ok(false)) {
-            return true;
-        }
-    }
-    false
+    let outboxes = Vec::from_iter(&facts.stream.tables);
+    !matches!(database.has_any_row(&outboxes).await, Ok(false))
 }
 
 /// Returns the notices for a slot that another tool has created, and that nobody has read.

@@ -3,7 +3,8 @@
 //! - `audit` selects a gap's rows by their transactions.
 //! - `retention` looks for signs that some were deleted, and `witnesses` for the rows before them.
 //! - `sample` selects those that fit the limits of an automatic audit.
-//! - `forecast` reports what a start will miss, and `older_rows` judges the rows before another tool's slot.
+//! - `forecast` reports what a start will miss.
+//! - `older_rows` judges another tool's slot, and `missing_slot` a start without one, both by the `existing_rows`.
 //!
 //! An audit waits until the gap's writers have ended. The result stays unknown if the outboxes' witnesses
 //! are gone, or if the period may have events without a row. The server's statistics add doubt, and stand in
@@ -18,13 +19,16 @@
 //! updated.
 
 mod audit;
+mod existing_rows;
 mod forecast;
+mod missing_slot;
 mod older_rows;
 mod retention;
 mod sample;
 mod witnesses;
 
 pub(crate) use forecast::{ExpectedGap, GapForecast};
+pub(crate) use missing_slot::review_missing_slot;
 pub(crate) use older_rows::{judge_older_rows, review_older_rows};
 
 use super::audit::{AuditAttempt, GapAudit};

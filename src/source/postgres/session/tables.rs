@@ -129,6 +129,16 @@ impl Database {
         Ok(self.count_rows(table, 1).await? > 0)
     }
 
+    /// Like [`Self::has_rows`], for several outboxes.
+    pub(crate) async fn has_any_row(&self, outboxes: &[&OutboxFacts]) -> Result<bool, SourceError> {
+        for outbox in outboxes {
+            if self.has_rows(&outbox.table).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns the outboxes whose files are not empty, using one statement. The others have no rows
     /// in any current snapshot.
     pub(crate) async fn outboxes_with_data<'o>(

@@ -3,31 +3,23 @@
 //! They are sent only on evidence that nobody has read the slot. Otherwise a connector whose reader has
 //! left no trace, as after a failover, would repeat its whole table.
 
-use std::time::Duration;
-
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
-use tracing::instrument::WithSubscriber;
-use tracing::subscriber::NoSubscriber;
 
-use super::audit::{BRIEF_AUDIT_TIMEOUT, audit_within_limits};
+use super::audit::BRIEF_AUDIT_TIMEOUT;
+use super::existing_rows::{audit_rows, connect_for_search};
+use super::missing_slot::judge_missing_slot;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{Cause, TableName, advice, list_names};
+use crate::model::{TableName, advice, list_names};
 use crate::relay::error::Failure;
-use crate::relay::gaps::ledger::Gap;
-use crate::relay::gaps::resolve::audit::GapAudit;
-use crate::relay::gaps::resolve::resolver::{AUDIT_LOCK, run_on_thread};
+use crate::relay::gaps::resolve::resolver::run_on_thread;
 use crate::relay::gaps::wal::State;
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::relay::recovery_command::command;
 use crate::relay::wal::{OlderRows, OlderRowsVerdict, Survey};
 use crate::source::advisory::Advisory;
 use crate::source::postgres::{Database, StreamFacts};
-use crate::source::table::OutboxFacts;
-
-/// The time for which one statement may search the slot or a table.
-const SEARCH_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy)]
 struct Evidence {
@@ -55,17 +47,11 @@ enum Topics {
 
 /// Adds the verdict to a command's survey, if a start would need one.
 pub(crate) async fn review_older_rows(survey: &mut Survey) {
-    let may_hide_loss = survey.situation.may_hide_loss() && survey.facts.role.is_some();
-    if !survey.situation.may_owe_older_rows() && !may_hide_loss {
+    if !survey.situation.may_owe_older_rows() {
         return;
     }
     match judge_older_rows(survey).await {
-        // Only `run` takes the slot for lost, because it also holds a position.
-        Ok(verdict) if may_hide_loss => survey.older_rows_finding = verdict.finding,
         Ok(verdict) => survey.set_older_rows(verdict),
-        Err(error) if error.cause() == Cause::BrokerUnavailable && may_hide_loss => {
-            survey.older_rows_finding = Some(wait_for_topics(survey.config()));
-        }
         Err(error) => survey.note_unknown("the slot has every row of the outbox", error),
     }
 }
@@ -75,48 +61,35 @@ pub(crate) fn judge_older_rows(
     survey: &Survey,
 ) -> BoxFuture<'static, Result<OlderRowsVerdict, Failure>> {
     let config = survey.config().clone();
+    if survey.facts.stream.slot.is_none() {
+        return judge_missing_slot(survey, config);
+    }
+
     let stream = survey.facts.stream.clone();
     let store = Store::of(&survey.state);
-    let is_held = survey.situation.slots.holding.exists();
-
-    run_on_thread(move || async move { Box::pin(judge(&config, &stream, store, is_held)).await })
+    run_on_thread(move || async move { Box::pin(judge(&config, &stream, store)).await })
 }
 
 async fn judge(
     config: &PostgresSettings,
     stream: &StreamFacts,
     store: Store,
-    is_held: bool,
 ) -> Result<OlderRowsVerdict, Failure> {
     let source = &config.source;
-    let database = Database::connect(source).await?;
-    database.limit_statements(SEARCH_TIME).await?;
+    let database = connect_for_search(source).await?;
     let outboxes = database.outboxes_with_data(&stream.tables).await?;
     if outboxes.is_empty() {
         return Ok(OlderRowsVerdict::default());
     }
 
-    let holding_slot = source.slot.holding();
-    let slot = match stream.slot {
-        Some(_) => &source.slot,
-        None if is_held => &holding_slot,
-        None if has_any_row(&database, &outboxes).await? => {
-            return judge_missing_slot_briefly(config, database).await;
-        }
-        None => return Ok(OlderRowsVerdict::default()),
-    };
-
     // A table that cannot be searched may have such rows, and no snapshot could read them.
-    let found = database.outboxes_with_older_rows(&outboxes, slot, &source.publication);
+    let found = database.outboxes_with_older_rows(&outboxes, &source.slot, &source.publication);
     let found = found.await.unless_refused()?;
     let is_searched = found.is_some();
     let names = outboxes.iter().map(|outbox| outbox.table.name.clone());
     let tables = found.unwrap_or_else(|| names.collect());
     if tables.is_empty() {
         return Ok(OlderRowsVerdict::default());
-    }
-    if stream.slot.is_none() {
-        return judge_missing_slot(config, database).await;
     }
     if has_stream_offset(config).await {
         return Ok(OlderRowsVerdict::default());
@@ -149,77 +122,6 @@ async fn judge(
         rows,
         finding,
         shows_lost_slot: false,
-    })
-}
-
-/// A table that cannot be read may have rows.
-async fn has_any_row(database: &Database, outboxes: &[&OutboxFacts]) -> Result<bool, Failure> {
-    for outbox in outboxes {
-        if database.has_rows(&outbox.table).await.unless_refused()? != Some(false) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-/// Fails unless the topics answer soon, so that the caller holds a position before it waits for them.
-async fn judge_missing_slot_briefly(
-    config: &PostgresSettings,
-    database: Database,
-) -> Result<OlderRowsVerdict, Failure> {
-    let verdict = Box::pin(judge_missing_slot(config, database));
-    let verdict = timeout(BRIEF_AUDIT_TIMEOUT, verdict).await;
-    verdict.unwrap_or_else(|_| Err(wait_for_topics(config).into()))
-}
-
-fn wait_for_topics(config: &PostgresSettings) -> Finding {
-    let message = format!(
-        "Replication slot {} is missing. Only the topics can show whether this is a first start, and they \
-         have not been read yet.",
-        config.source.slot
-    );
-    let fix = advice("make sure that the brokers can be reached");
-    Finding::wait(message, fix).with_cause(Cause::BrokerUnavailable)
-}
-
-/// Without a store, only the topics can tell a first start from a lost slot. If they cannot, a person must.
-async fn judge_missing_slot(
-    config: &PostgresSettings,
-    database: Database,
-) -> Result<OlderRowsVerdict, Failure> {
-    // The audit's own warnings are for a person who is about to send rows.
-    let audit = Box::pin(audit_rows(config, database)).with_subscriber(NoSubscriber::new());
-    let audit = match audit.await {
-        Err(Failure::NotYet(reason)) => {
-            tracing::debug!("The audit has failed: {reason}.");
-            return Err(wait_for_topics(config).into());
-        }
-        Err(error) if error.class().is_transient() => return Err(error),
-        result => result.ok().flatten().map(|result| result.audit),
-    };
-
-    // Rows without a record prove nothing: those with one may be deleted, expired or outside the sample.
-    let evidence = match audit {
-        Some(audit) if audit.counts.delivered > 0 => {
-            "although the topics have events of the outbox"
-        }
-        Some(audit) if audit.has_used_topic => "although the outbox's topics have had records",
-        Some(audit) if audit.read_failure.is_none() => return Ok(OlderRowsVerdict::default()),
-        _ => "and outboxd cannot tell from the broker whether this is a first start",
-    };
-
-    let slot = &config.source.slot;
-    let message = format!("Replication slot {slot} is missing, {evidence}.");
-    let fix = advice(format!(
-        "start outboxd, which holds a position and prints the next step; only at a first start, or after a \
-         change of slot.name, run `{}` instead, which leaves the rows out",
-        command(config, "setup", "--apply --take-over")
-    ));
-    let finding = Finding::error(message, fix);
-    Ok(OlderRowsVerdict {
-        finding: Some(finding.with_cause(Cause::PositionLost)),
-        shows_lost_slot: true,
-        ..OlderRowsVerdict::default()
     })
 }
 
@@ -259,26 +161,6 @@ async fn has_stream_offset(config: &PostgresSettings) -> bool {
     let lookup = offsets::find(config, |_| true, DebeziumOffset::parse);
     let offset = timeout(BRIEF_AUDIT_TIMEOUT, Box::pin(lookup)).await;
     matches!(offset, Ok(OffsetLookup::There(offset)) if !offset.in_snapshot)
-}
-
-async fn audit_rows(
-    config: &PostgresSettings,
-    database: Database,
-) -> Result<Option<GapAudit>, Failure> {
-    let now = database.observe(&config.source, &[]).await?;
-    drop(database);
-
-    // Of a large table, the audit prefers the rows just before `until_xid`.
-    let first_xid = now.slot.and_then(|slot| slot.catalog_xmin);
-    let snapshot_rows = Gap {
-        system: now.reads.system,
-        until_xid: first_xid.unwrap_or(now.next_xid).0,
-        snapshot_xid: Some(now.next_xid.0),
-        has_only_new_tables: true,
-        ..Gap::default()
-    };
-    let _lock = AUDIT_LOCK.lock().await;
-    audit_within_limits(config, &snapshot_rows).await
 }
 
 async fn compare_topics(config: &PostgresSettings, database: Database) -> Result<Topics, Failure> {
