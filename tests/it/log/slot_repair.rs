@@ -334,15 +334,50 @@ async fn setup_takes_the_answer_that_a_used_topic_is_no_sign_of_a_loss() {
     assert_eq!(site.read_versions()["k1"], [1, 3]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn connector_without_a_store_asks_if_its_outbox_is_used_but_empty() {
+    let site = site_without_a_store().await;
+    lose_unrecorded_slot(&site).await;
+    site.execute("DELETE FROM outbox").await;
+    site.execute("VACUUM outbox").await;
+    let inserts = "SELECT max(n_tup_ins)::text FROM pg_stat_user_tables WHERE n_tup_ins > 0";
+    eventually("the inserts are counted", async || {
+        site.execute("SELECT FROM outbox").await;
+        site.database.query_text(inserts).await
+    })
+    .await;
+
+    site.assert_waits("the outbox's rows have been deleted");
+}
+
+/// Without a connection, `setup` prints the script for an empty database.
+#[tokio::test(flavor = "multi_thread")]
+async fn script_that_was_printed_offline_replaces_no_lost_slot() {
+    let site = site_without_a_store().await;
+    lose_unrecorded_slot(&site).await;
+    site.proxy.set_fault(Fault::Cut);
+
+    let script = site.setup.run_command("setup", &[]).stdout;
+    let start = script.rfind("BEGIN ISOLATION").expect(&script);
+    let end = script.rfind("COMMIT;").expect(&script);
+    let error = site.session.batch_execute(&script[start..end]).await;
+    assert!(
+        format!("{error:?}").contains("may have been lost"),
+        "{error:?}"
+    );
+    assert_eq!(slots(&site.database).await, None);
+}
+
 /// The sample of a large table may lack the rows whose topics were used.
 #[tokio::test(flavor = "multi_thread")]
 async fn connector_without_a_store_asks_unless_it_has_seen_the_topics_of_all_rows() {
     let mut site = site_without_a_store().await;
     site.execute(&write(1)).await;
-    let check = site.setup.run_command("check", &[]);
-    assert!(!check.stdout.contains("first start"), "{check}");
+    site.setup.run_command("check", &[]).assert_exit(0, &[]);
 
-    site.setup.set("outboxd.gaps.audit.max.bytes", "1");
+    site.setup.use_small_limits();
+    site.execute(&write(2).replace("(1, 10)", "(1, 5000)"))
+        .await;
     let check = site.setup.run_command("check", &[]);
     check.assert_exit(3, &["cannot tell whether this is a first start"]);
 }
@@ -397,7 +432,6 @@ async fn connector_without_a_store_holds_a_position_until_the_topics_answer() {
 async fn connector_without_a_store_asks_if_it_cannot_read_the_topics() {
     let mut site = site_without_a_store().await;
     site.setup.set("outboxd.sink.type", "stdout");
-    site.execute(&insert_and_delete_sql("outbox", "gone")).await;
     assert_eq!(site.setup.start().await.stop().await, 0);
     site.database.wait_until_slot_is_free().await;
     site.execute("SELECT pg_drop_replication_slot(current_database())")

@@ -6,7 +6,7 @@
 
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
-use super::slot::{create_slot_sql, has_rows_sql, supports_failover};
+use super::slot::{create_slot_sql, has_rows_sql, lost_slot_guard, supports_failover};
 use super::statements::{plan_new_publication, resolve_tables};
 use super::step::{SetupStep, StepKind};
 use crate::config::PostgresSettings;
@@ -123,6 +123,9 @@ fn recorded_slot_sql(
         "{}\n  IF NOT FOUND THEN RETURN; END IF;",
         creation.replace('\n', "\n  ")
     );
+    if let Some(guard) = lost_slot_guard(facts, tables, config) {
+        creation = format!("{guard}\n  {creation}");
+    }
     // Creating the slot waits for open transactions, whose rows then precede it.
     if source.snapshot != SnapshotMode::NoData && !tables.is_empty() {
         let has_rows = has_rows_sql(tables);

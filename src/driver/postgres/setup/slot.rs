@@ -9,6 +9,7 @@ use postgres_protocol::escape::escape_literal;
 use super::step::{RowFacts, SetupStep, StepKind, as_owner, extract_statement, notice, step};
 use crate::config::PostgresSettings;
 use crate::model::TableName;
+use crate::relay::WalStore;
 use crate::relay::wal::Survey;
 use crate::relay::wal::findings::conversion::unconverted_slot;
 use crate::source::postgres::{
@@ -102,6 +103,12 @@ fn plan_slot_and_marker(
             .map(|sql| wrap_in_empty_check(&sql, tables, config));
         slot.note = "If the outbox is not empty at this point, `outboxd run` will create the slot instead and send the existing rows first.".to_owned();
     } else if !tables.is_empty() {
+        if let Some(guard) = lost_slot_guard(facts, tables, config) {
+            slot.sql = slot.sql.map(|sql| {
+                let creation = sql.replacen("SELECT", "PERFORM", 1);
+                wrap_in_do_block(&format!("BEGIN\n  {guard}\n  {creation}\nEND"))
+            });
+        }
         slot.note = "Rows that were written before the slot exists are not sent (snapshot.mode)."
             .to_owned();
     }
@@ -110,6 +117,36 @@ fn plan_slot_and_marker(
         (!rows.is_marked).then(|| as_owner(&slot_marking(&config.source), facts, config)),
     );
     vec![slot, marker_step]
+}
+
+/// Returns the statement that keeps a script from replacing a lost slot that nothing records, if `setup` could
+/// not ask the database. A role that owns the publication has a store.
+pub(super) fn lost_slot_guard(
+    facts: Option<&Facts>,
+    tables: &[&TableName],
+    config: &PostgresSettings,
+) -> Option<String> {
+    let source = &config.source;
+    let is_unasked = facts.is_none() && source.snapshot == SnapshotMode::NoData;
+    if !is_unasked || tables.is_empty() || WalStore::for_setup(config).has_named_topic() {
+        return None;
+    }
+
+    let is_used = tables.iter().map(|table| {
+        let name = escape_literal(&quoted(table));
+        format!("pg_relation_size({name}) + pg_stat_get_tuples_inserted({name}::regclass) > 0")
+    });
+    Some(format!(
+        "IF NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = {})
+    AND NOT EXISTS (SELECT FROM pg_publication WHERE pubname = {} AND pg_has_role({}, pubowner, 'USAGE'))
+    AND ({} OR {})
+  THEN RAISE 'the outbox is in use, and its slot may have been lost; add --as to outboxd setup'; END IF;",
+        escape_literal(source.slot.as_str()),
+        escape_literal(source.publication.as_str()),
+        escape_literal(&source.user),
+        Vec::from_iter(is_used).join(" OR "),
+        has_rows_sql(tables)
+    ))
 }
 
 /// Returns a query that creates the slot if it does not exist.

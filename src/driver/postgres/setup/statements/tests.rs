@@ -37,6 +37,15 @@ fn empty_database_gets_all_steps_in_order() {
         marker_sql.contains("'outboxd slot=claims_outbox_slot'"),
         "{marker_sql}"
     );
+    let slot_sql = statements.pop().unwrap();
+    let (guard, creation) = slot_sql.split_once("END IF; ").unwrap();
+    assert!(guard.contains("its slot may have been lost"), "{guard}");
+    statements.push(
+        creation
+            .replace("PERFORM", "SELECT")
+            .replace(" END $$;", ""),
+    );
+
     let store_sql = statements.remove(statements.len() - 2);
     assert!(
         store_sql.contains(r#"ALTER PUBLICATION "outboxd_state_debezium" OWNER TO "debezium";"#),

@@ -30,10 +30,8 @@ pub(crate) async fn review_missing_slot(survey: &mut Survey, login: &SourceOptio
         return;
     }
 
-    let config = PostgresSettings {
-        source: login.clone(),
-        ..survey.config().clone()
-    };
+    let mut config = survey.config().clone();
+    config.source.options = login.clone();
     let verdict = judge_missing_slot(survey, config).await;
     let config = survey.config();
 
@@ -61,23 +59,23 @@ async fn judge(
 ) -> Result<OlderRowsVerdict, Failure> {
     let source = &config.source;
     let database = connect_for_search(source).await?;
-    let outboxes = database.outboxes_with_data(outboxes).await?;
-    if outboxes.is_empty() {
+    let ids = Vec::from_iter(outboxes.iter().map(|outbox| outbox.table.id));
+    if database.unused_tables(&ids).await?.len() == ids.len() {
         return Ok(OlderRowsVerdict::default());
     }
 
     // A table that cannot be read may have rows.
-    let lacks_rows = if is_held {
+    let outboxes = Vec::from_iter(outboxes);
+    if is_held {
         let slot = source.slot.holding();
         let found = database.outboxes_with_older_rows(&outboxes, &slot, &source.publication);
         let found = found.await.unless_refused()?;
-        found.is_some_and(|tables| tables.is_empty())
-    } else {
-        let has_rows = database.has_any_row(&outboxes).await;
-        has_rows.unless_refused()? == Some(false)
-    };
-    if lacks_rows {
-        return Ok(OlderRowsVerdict::default());
+        if found.is_some_and(|tables| tables.is_empty()) {
+            return Ok(OlderRowsVerdict::default());
+        }
+    } else if database.has_any_row(&outboxes).await.unless_refused()? == Some(false) {
+        let evidence = format!("{CANNOT_TELL}, because the outbox's rows have been deleted");
+        return Ok(lost_slot(config, &evidence));
     }
 
     let verdict = Box::pin(judge_by_topics(config, database));
@@ -115,11 +113,15 @@ async fn judge_by_topics(
         Some(result) if has_seen_every_topic(result) => return Ok(OlderRowsVerdict::default()),
         _ => CANNOT_TELL,
     };
-    Ok(OlderRowsVerdict {
+    Ok(lost_slot(config, evidence))
+}
+
+fn lost_slot(config: &PostgresSettings, evidence: &str) -> OlderRowsVerdict {
+    OlderRowsVerdict {
         finding: Some(ask(config, evidence)),
         shows_lost_slot: true,
         ..OlderRowsVerdict::default()
-    })
+    }
 }
 
 /// The rows outside the sample of a large table may have other topics.
@@ -145,6 +147,9 @@ fn wait_for_topics(config: &PostgresSettings) -> Finding {
          have not been read yet.",
         config.source.slot
     );
-    let fix = advice("make sure that the brokers can be reached");
+    let fix = advice(format!(
+        "make sure that the brokers can be reached; only at a first start, `{}` answers in their place",
+        command(config, "setup", "--apply --take-over")
+    ));
     Finding::wait(message, fix).with_cause(Cause::BrokerUnavailable)
 }
