@@ -117,7 +117,7 @@ chaos:
 	dev/install
 	@SEED="$(SEED)" MINUTES="$(MINUTES)" BROKERS="$(BROKERS)" GAPS="$(GAPS)" BREAK="$(BREAK)" SOURCE="$(SOURCE)" \
 		EVENTS="$(EVENTS)" KILLS="$(KILLS)" TABLE="$(TABLE)" INSTANCES="$(INSTANCES)" POOLER="$(POOLER)" \
-		EXACTLY_ONCE="$(EXACTLY_ONCE)" dev/checks/chaos
+		EXACTLY_ONCE="$(EXACTLY_ONCE)" BATCHES="$(BATCHES)" dev/checks/chaos
 
 ## takes Patroni and two brokers through a month's incidents
 ## STEPS=kill RELAY=debezium; see dev/checks/drill --help

@@ -18,7 +18,7 @@ pub struct BacklogShape {
     size: &'static str,
     /// Events per transaction; 0 puts all events in one transaction.
     pub per_transaction: u64,
-    unrelated_rows: u32,
+    pub unrelated_rows: u32,
     /// The number of topics, with one partition each, if not the usual eight.
     pub topic_count: Option<usize>,
     /// The number of record keys, if not the usual 100,000.
@@ -130,7 +130,7 @@ pub const fn shape(
     events: u64,
     size: &'static str,
     per_transaction: u64,
-    unrelated_rows: u32,
+    pub unrelated_rows: u32,
 ) -> BacklogShape {
     BacklogShape {
         name,

@@ -152,6 +152,8 @@ pub async fn run_relay_for(
     let before = CpuSnapshot::now(run.destination);
     let forwarders = [link, &run.destination.link].map(Link::watch_forwarder);
     let own_cpu = machine::cpu_seconds(std::process::id()).expect("the benchmark's CPU time");
+    let postmaster = testbed.postmaster();
+    let server_cpu = machine::family_cpu_seconds(postmaster);
     let mut process = relay.start();
     relay.submit_connector().await;
     let (mut ready, mut first, mut half) = (None, None, None);
@@ -180,11 +182,9 @@ pub async fn run_relay_for(
         assert!(!is_stuck, "{count} of {events} events:\n{}", relay.log());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    let walsender = testbed
-        .walsender(&run.slot)
-        .await
-        .expect("the slot is still active");
-    let walsender_cpu = machine::cpu_seconds(walsender).expect("the walsender's CPU time");
+    // The server's work for batches goes on after their last event.
+    tokio::time::sleep(SETTLE_TIME).await;
+    let walsender_cpu = machine::family_cpu_seconds(postmaster) - server_cpu;
     let own_cpu =
         machine::cpu_seconds(std::process::id()).expect("the benchmark's CPU time") - own_cpu;
     let forwarder_cpu = forwarders
@@ -218,14 +218,21 @@ pub async fn run_relay_for(
     let per_million = |cpu: f64| cpu * 1e6 / events as f64;
     let (half_at, half_count, half_cpu) = half.expect("half of the events arrived");
     let remaining = (events - half_count.min(events)) as f64;
+    let per_second = events as f64 / since(ready);
+    // Batches are decoded ahead, which would flatter the second half.
+    let warm_per_second = if is_outboxd && backlog.shape.unrelated_rows > 0 {
+        per_second
+    } else {
+        remaining / since(Some(half_at)).max(0.001)
+    };
     DrainResult {
         contender: contender.name().to_owned(),
         backlog: backlog.shape.name.to_owned(),
         link: link.name.clone(),
         events,
         first_seconds: first.map(|first| (first - process.started).as_secs_f64()),
-        per_second: events as f64 / since(ready),
-        second_half_per_second: Some(remaining / since(Some(half_at)).max(0.001)),
+        per_second,
+        second_half_per_second: Some(warm_per_second),
         second_half_cpu: Some((relay_cpu - half_cpu) * 1e6 / remaining.max(1.0)),
         cpu: per_million(relay_cpu),
         walsender_cpu: Some(per_million(walsender_cpu)),

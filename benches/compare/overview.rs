@@ -31,17 +31,24 @@ impl Overview {
         };
         let mut overview = Self(Vec::new());
 
-        for (path, own, other) in [
-            ("WAL to Kafka", Outboxd, DebeziumTuned),
-            ("WAL to Kafka", Outboxd, PacedReader),
+        for (path, backlog, own, other) in [
+            ("WAL to Kafka", "single", Outboxd, DebeziumTuned),
+            ("WAL to Kafka", "single", Outboxd, PacedReader),
+            (
+                "WAL to Kafka, busy database",
+                "foreign",
+                Outboxd,
+                DebeziumTuned,
+            ),
             (
                 "WAL to Kafka, exactly once",
+                "single",
                 OutboxdExactlyOnce,
                 DebeziumExactlyOnce,
             ),
         ] {
             let rates = [own, other].map(|contender| {
-                let runs = report.drains("single", report.main_link(), contender);
+                let runs = report.drains(backlog, report.main_link(), contender);
                 median(
                     runs.iter()
                         .map(|run| run.second_half_per_second.unwrap_or(run.per_second)),

@@ -66,7 +66,7 @@ pub struct DrainResult {
     pub second_half_cpu: Option<f64>,
     /// The relay's CPU time, including startup.
     pub cpu: f64,
-    /// The CPU time of the walsender, or of the backend that runs the SQL functions.
+    /// The CPU time of PostgreSQL, or for a bare reader, of its one backend.
     pub walsender_cpu: Option<f64>,
     pub broker_cpu: Option<f64>,
     /// The CPU time of the process that delays the packets.

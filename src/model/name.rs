@@ -78,6 +78,11 @@ impl SlotName {
         Self(format!("outboxd_trial_{}", uuid::Uuid::new_v4().simple()))
     }
 
+    /// Returns a new name for the temporary copy from which a batch is read.
+    pub(crate) fn for_batch() -> Self {
+        Self(format!("outboxd_batch_{}", uuid::Uuid::new_v4().simple()))
+    }
+
     /// Returns a new name for the temporary slot of `outboxd peek --follow`.
     pub(crate) fn for_follower() -> Self {
         let suffix = uuid::Uuid::new_v4().simple();

@@ -7,6 +7,7 @@
 //! - `live_stream` waits for the server or the broker, and `disconnect` decides when to give way to
 //!   the server.
 //! - `upstream` paces the reads from the socket, and schedules the status updates.
+//! - `catch_up` decides when a backlog is read in batches instead.
 //! - `events` extracts the event from a message, and `relations` applies a table's schema.
 //!
 //! The connector's life:
@@ -45,6 +46,7 @@
 mod active_replica;
 mod adopt;
 mod backfill;
+mod catch_up;
 mod cluster;
 mod completion;
 mod conversion;

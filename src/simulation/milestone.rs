@@ -53,4 +53,6 @@ milestones! {
     GatheredFromChanges,
     /// The same for the polling loop.
     GatheredFromTable,
+    /// A batch of the WAL has continued from another.
+    SecondBatch,
 }

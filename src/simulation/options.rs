@@ -14,6 +14,8 @@ pub(super) const DEAD_LETTER_TOPIC: &str = "dead";
 /// The time after which the database ends the session of a silent instance.
 pub(super) const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+/// A batch has about four transactions of a busy database.
+pub(super) const BATCH_BYTES: u64 = 1 << 18;
 pub(super) const TABLE_COUNT: usize = 2;
 pub(super) const CLEANUP_DELAY: Duration = Duration::from_secs(3);
 
@@ -140,6 +142,8 @@ pub(super) struct Options {
     /// Whether the slot and the publication exist before the first start.
     pub(super) has_slot: bool,
     pub(super) publishes_all_tables: bool,
+    /// Whether most of the WAL is other tables', so that a backlog is read in batches.
+    pub(super) is_busy: bool,
     /// The number of tables at first. On the WAL, the application creates any other when it needs it.
     pub(super) tables: usize,
     /// The tables that the file lists at first.
@@ -188,6 +192,7 @@ impl Options {
             accepts_gaps: false,
             has_slot: true,
             publishes_all_tables: false,
+            is_busy: false,
             tables: 1,
             listing: Listing::Both,
             deletes_rows: false,
@@ -257,6 +262,7 @@ impl Options {
         }
 
         config.source.tables = self.selection(self.listing);
+        config.source.batch_bytes = BATCH_BYTES;
         if !self.has_snapshot {
             config.source.snapshot = SnapshotMode::NoData;
         }

@@ -71,6 +71,7 @@ fn choose_options(rng: &mut Rng, seed: u64) -> Options {
         accepts_gaps: source == Changes && has_snapshot && rng.bool(),
         has_slot: source != Wal || rng.bool(),
         publishes_all_tables: rng.u8(..4) == 0 && has_router,
+        is_busy: seed % 11 < 5,
         tables: rng.usize(1..=2),
         listing: pick(rng, &[Listing::Both, Listing::Both, Listing::First]),
         deletes_rows: (sink != Queued || source != Wal) && rng.u8(..3) == 0 && has_router,

@@ -94,9 +94,10 @@ pub use session::snapshot::SnapshotSession;
 pub use session::standbys::Standbys;
 pub(crate) use session::state::{Comment, StateComments};
 pub(crate) use slot_rows::SlotReader;
-#[cfg(test)]
-pub(crate) use slot_server::WaitReporter;
 pub(crate) use slot_server::{NetworkServer, SlotServer, SlotSession};
+#[cfg(test)]
+pub(crate) use slot_server::{OpenedBatch, WaitReporter};
+pub(crate) use stream::batch::{Batch, BatchOwner, BatchRefusal, CopyFacts};
 pub(crate) use stream::following::FollowerSession;
 pub(crate) use stream::timeline::{TimelineSwitch, timeline_history};
 pub(crate) use stream::window::{Arrivals, ReceiveBuffer};

@@ -1,6 +1,7 @@
 //! Tests of delivery from the PostgreSQL WAL.
 
 mod acknowledgements;
+mod batches;
 mod blocking;
 mod changed_deletes;
 pub(crate) mod chaos;

@@ -64,6 +64,10 @@ impl StatementFilter {
         std::mem::take(&mut *self.state()).statements
     }
 
+    pub fn statements(&self) -> Vec<String> {
+        self.state().statements.clone()
+    }
+
     pub fn statement_count(&self) -> usize {
         self.state().statements.len()
     }

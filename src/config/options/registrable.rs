@@ -101,6 +101,7 @@ const ALLOWED: [(Section, &str); 6] = [
          outboxd.servicebus.connection.string
          outboxd.servicebus.entity outboxd.servicebus.message.id outboxd.servicebus.timeout.ms
          outboxd.position.* outboxd.exactly.once.* outboxd.poison.* outboxd.gaps.* outboxd.snapshot.*
+         outboxd.catch.up.*
          outboxd.tables.* outboxd.trusted.security.policies outboxd.apicurio.converter.version
          outboxd.ready.max.unacknowledged.ms outboxd.binlog.column.names outboxd.debezium.version",
     ),

@@ -102,6 +102,7 @@ pub(super) fn options(reader: &mut ConfigReader<'_>, has_messages: bool) -> Opti
         .filter(|column| !column.is_empty());
     let snapshot_order = order.map(str::to_owned).collect();
     let status_interval = reader.milliseconds("status.update.interval.ms", 1);
+    let batch_bytes = reader.number("outboxd.catch.up.batch.bytes", 0..=1 << 32);
     let login = login?;
     let config_snapshot = ReloadableConfig::new(reader.raw(), |key| {
         key.starts_with("database.") || key.starts_with("outboxd.")
@@ -139,6 +140,7 @@ pub(super) fn options(reader: &mut ConfigReader<'_>, has_messages: bool) -> Opti
         snapshot: snapshot?,
         snapshot_order,
         status_interval: status_interval?,
+        batch_bytes: batch_bytes?,
     })
 }
 

@@ -145,6 +145,10 @@ impl Gaps {
         &*self.0.servers
     }
 
+    pub(in crate::relay) fn shared_servers(&self) -> Arc<dyn SlotServer> {
+        Arc::clone(&self.0.servers)
+    }
+
     async fn connect(&self) -> Result<Box<dyn SlotSession>, SourceError> {
         self.servers().connect(self.source(), None).await
     }

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
+use super::catch_up::CatchUpHistory;
 use super::findings::{SchemaGuard, WarningLog};
 use super::first_start::FirstStart;
 use super::monitor::ServerMonitor;
@@ -57,6 +58,7 @@ pub(in crate::relay) struct WalRelay<'c> {
     /// The producer, which survives the loss of the database connection (rule R4).
     producer: Producer,
     resumption: Resumption,
+    catch_up: CatchUpHistory,
     /// The time after which the server terminates an unresponsive session (`wal_sender_timeout`).
     session_timeout: Duration,
     /// The number of consecutive server timeouts without progress in between.
@@ -105,6 +107,7 @@ impl<'c> WalRelay<'c> {
                 .with_guarantee(Guarantee::for_wal(config))
                 .with_window_growth(config.can_grow_window),
             resumption: Resumption::default(),
+            catch_up: CatchUpHistory::default(),
             session_timeout: WAL_SENDER_TIMEOUT,
             consecutive_timeouts: 0,
             has_streamed: false,
@@ -174,9 +177,17 @@ impl<'c> Relay<'c> for WalRelay<'c> {
     }
 
     async fn attempt(&mut self, stop: &Stop) -> Result<(), Failure> {
-        let outcome = Box::pin(self.stream(stop)).await;
-        self.gaps.on_disconnected(self.producer.confirmed().lsn());
-        outcome
+        loop {
+            let outcome = Box::pin(self.stream(stop)).await;
+            self.gaps.on_disconnected(self.producer.confirmed().lsn());
+
+            let is_after_round = self.catch_up.last_round.is_some() && !stop.is_requested();
+            if outcome.is_err() || !is_after_round {
+                self.catch_up.last_round = None;
+                return outcome;
+            }
+            self.keep_or_close_producer(&Failure::StreamEnded).await;
+        }
     }
 
     fn has_started(&self) -> bool {

@@ -91,8 +91,9 @@ impl LiveStream<'_> {
         Ok(())
     }
 
-    /// Waits until no events are in flight.
+    /// Waits until no events are in flight. A round of batches ends here.
     pub(super) async fn drain(&mut self, delivery: &mut Delivery) -> Result<(), Failure> {
+        self.upstream.drop_batches();
         while delivery.in_flight() > 0 && !delivery.is_finished() {
             self.wait_for_reports(delivery).await?;
         }
@@ -146,7 +147,7 @@ impl WaitStrategy for &mut LiveStream<'_> {
 
         self.wait_for_reports(delivery).await?;
 
-        self.upstream.reset_idle_timer();
+        self.upstream.on_broker_wait();
         self.health.report(delivery.stall_reason());
         Ok(())
     }

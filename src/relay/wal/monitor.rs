@@ -35,7 +35,7 @@ use super::findings::SchemaGuard;
 use crate::clock;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{ErrorChain, PauseRequest, Problem, scale_check_interval};
+use crate::model::{ErrorChain, Lsn, PauseRequest, Problem, scale_check_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::PreflightError;
 use crate::relay::gaps::wal::Gaps;
@@ -68,6 +68,7 @@ pub(crate) struct ServerMonitor {
     disconnect: watch::Receiver<Option<StreamObservation<DisconnectReason>>>,
     preflight_error: watch::Receiver<Option<StreamObservation<PreflightError>>>,
     stall_reason: watch::Receiver<Option<Problem>>,
+    wal_end: watch::Receiver<Lsn>,
     smart_shutdown: Arc<Notify>,
     requests: mpsc::Sender<CatalogRequest>,
     stream: watch::Sender<CurrentStream>,
@@ -107,6 +108,7 @@ impl ServerMonitor {
             schema_guard,
             preflight_error_tx,
         );
+        let wal_end = slot_check.wal_end.subscribe();
         let mut tasks = JoinSet::new();
         tasks.spawn(gaps.clone().sync_topic().in_current_span());
         let task = MonitorTask {
@@ -129,6 +131,7 @@ impl ServerMonitor {
             disconnect,
             preflight_error,
             stall_reason,
+            wal_end,
             smart_shutdown,
             requests,
             stream,
@@ -144,6 +147,11 @@ impl ServerMonitor {
     /// Returns the reason the server is sending nothing on a healthy stream, if any.
     pub(crate) fn stall_reason(&self) -> Option<Problem> {
         self.stall_reason.borrow().clone()
+    }
+
+    /// Returns the end of the WAL at the last check.
+    pub(crate) fn wal_end(&self) -> Lsn {
+        *self.wal_end.borrow()
     }
 
     /// Waits until a check finds that the server rejects all connections. The caller must then close

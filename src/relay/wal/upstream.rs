@@ -4,11 +4,14 @@
 //! - `pacing` decides when to read. It applies `throttle` while `backlog` detects a backlog, and
 //!   `read_pause` whenever the throttle sets no limit.
 //! - `volume` measures how busy the stream is.
+//! - `round` replaces the stream's data with `batches`.
 
 mod backlog;
+mod batches;
 mod feedback;
 mod pacing;
 mod read_pause;
+mod round;
 mod throttle;
 mod volume;
 
@@ -23,19 +26,36 @@ use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::source::postgres::pgoutput::Timestamp;
 use crate::source::postgres::{Inbound, ReplicationStream, SourceError};
+use batches::Requested;
+pub(crate) use batches::{BatchSource, RoundEnd, RoundTimes};
 use feedback::Feedback;
 pub(crate) use feedback::FeedbackTimeouts;
 use pacing::Pacing;
+use round::Round;
+pub(crate) use round::stalled_round;
 
 /// The time after which the loop yields so that signals and HTTP requests are served, even if the
 /// socket has more data. The runtime alone would allow 128 reads of any size.
 const MAX_TURN: Duration = Duration::from_millis(50);
+
+/// What a stream has read so far.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct StreamCounts {
+    /// The position before which it has had every transaction, or zero if it has had none.
+    pub(crate) position: Lsn,
+    pub(crate) bytes: u64,
+    pub(crate) broker_waits: u64,
+}
 
 /// A replication stream together with the status updates that it requires.
 pub(crate) struct Upstream {
     stream: ReplicationStream,
     feedback: Feedback,
     pacing: Pacing,
+    bytes: u64,
+    broker_waits: u64,
+    /// If set, the stream is not read again.
+    round: Option<Round>,
     /// The time at which this task last gave way to others because of [`MAX_TURN`].
     turn_started: Instant,
     status: ConnectorStatus,
@@ -52,6 +72,9 @@ impl Upstream {
             stream,
             feedback: Feedback::new(timeouts, now),
             pacing: Pacing::new(now.into_std()),
+            bytes: 0,
+            broker_waits: 0,
+            round: None,
             turn_started: now,
             status,
         }
@@ -59,6 +82,47 @@ impl Upstream {
 
     pub(crate) fn stream(&self) -> &ReplicationStream {
         &self.stream
+    }
+
+    pub(crate) fn counts(&self) -> StreamCounts {
+        StreamCounts {
+            position: self.feedback.position(),
+            bytes: self.bytes,
+            broker_waits: self.broker_waits,
+        }
+    }
+
+    /// Records that the socket was not read while the loop waited for the broker.
+    pub(crate) fn on_broker_wait(&mut self) {
+        self.broker_waits += 1;
+        self.reset_idle_timer();
+    }
+
+    /// Fills `inbound` from batches from now on, instead of from the stream.
+    pub(crate) fn begin_round(
+        &mut self,
+        source: &BatchSource,
+        first: Requested,
+        inbound: &mut Inbound,
+    ) {
+        self.round = Some(Round::start(source, first, std::mem::take(inbound)));
+        self.feedback.on_unread();
+    }
+
+    /// Gives up the rest of any round. Nothing more may be read.
+    pub(crate) fn drop_batches(&mut self) {
+        if let Some(round) = &mut self.round {
+            round.drop_batches();
+        }
+    }
+
+    pub(crate) const fn is_in_round(&self) -> bool {
+        self.round.is_some()
+    }
+
+    /// Returns why the stream should be closed before the next transaction, if its round is over.
+    pub(crate) fn round_end(&self) -> Option<RoundEnd> {
+        self.round.as_ref()?.end
     }
 
     /// Records that the server requested a reply.
@@ -88,6 +152,10 @@ impl Upstream {
 
     /// Waits for data and reads as much of it as the pacing allows, which may be none. Cancel-safe.
     pub(crate) async fn receive(&mut self, inbound: &mut Inbound) -> Result<(), SourceError> {
+        if let Some(round) = &mut self.round {
+            return round.receive(inbound).await;
+        }
+
         let bytes = match self.pacing.allowance() {
             None => self.stream.receive(inbound).await?,
             Some(0) => {
@@ -98,6 +166,7 @@ impl Upstream {
         };
 
         let now = Instant::now();
+        self.bytes += bytes as u64;
         self.pacing.on_read(bytes, now.into_std());
         self.feedback.reset_idle_timer(now);
         Ok(())
@@ -113,13 +182,15 @@ impl Upstream {
 
     /// Returns whether the server is sending a backlog.
     pub(crate) fn is_backlog(&self) -> bool {
-        self.pacing.backlog.is_backlog()
+        self.is_in_round() || self.pacing.backlog.is_backlog()
     }
 
     /// Pauses briefly on a busy stream so that the server can batch its writes, and other tasks can
     /// run. Must be called before each [`Self::receive`].
     pub(crate) async fn pause_if_busy(&mut self) {
-        self.pacing.pause(self.stream.receive_buffer());
+        if !self.is_in_round() {
+            self.pacing.pause(self.stream.receive_buffer());
+        }
 
         if self.turn_started.elapsed() >= MAX_TURN {
             tokio::task::yield_now().await;
@@ -141,6 +212,10 @@ impl Upstream {
         self.status.record_alive();
 
         let now = Instant::now();
+        if let Some(round) = &mut self.round {
+            round.check_time(now)?;
+            self.feedback.reset_idle_timer(now);
+        }
         if now < self.feedback.due_at(confirmed) {
             return Ok(());
         }
@@ -177,6 +252,7 @@ impl Upstream {
         confirmed: ConfirmedLsn,
     ) -> Result<(), SourceError> {
         let report = self.feedback.report(confirmed, Instant::now());
+        let inbound = self.round.take().map_or(inbound, |round| round.unread);
         self.stream.finish(inbound, report.position).await
     }
 }

@@ -17,10 +17,12 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::backfill::Backfiller;
+use super::catch_up::CatchUp;
 use super::completion::complete_row;
 use super::events;
 use super::hold::MessageHold;
 use super::live_stream::LiveStream;
+use super::upstream::stalled_round;
 use crate::config::PoisonPolicy;
 use crate::model::{Lsn, Relation, UnsentReason};
 use crate::ops::ConnectorStatus;
@@ -48,6 +50,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// ack window is full, the loop stops reading but still sends status updates (rule R5).
 pub(super) struct WalLoop<'c> {
     pub(super) stream: LiveStream<'c>,
+    pub(super) catch_up: CatchUp<'c>,
     pub(super) hold: MessageHold,
     pub(super) translator: EventTranslator,
     pub(super) delivery: &'c mut Delivery,
@@ -60,7 +63,7 @@ pub(super) struct WalLoop<'c> {
 }
 
 impl WalLoop<'_> {
-    /// Relays until a stop is requested, then drains in-flight events and closes the stream.
+    /// Relays until a stop is requested or a round of batches is over, then drains in-flight events and closes the stream.
     ///
     /// # Errors
     /// Fails if the stream or the producer fails. Unconfirmed events are sent again.
@@ -69,6 +72,13 @@ impl WalLoop<'_> {
         self.delivery.send_gathered();
 
         match outcome {
+            Ok(()) if self.stream.upstream.is_in_round() && !self.stream.stop.is_requested() => {
+                // Only the next stream would report a broker that is away, and free the round's WAL.
+                self.catch_up.on_round_end(self.stream.upstream.round_end());
+                let limit = self.catch_up.times().stall;
+                let finish = timeout(limit, self.stream.finish(inbound, self.delivery));
+                finish.await.unwrap_or_else(|_| Err(stalled_round().into()))
+            }
             Ok(()) => self.stream.finish(inbound, self.delivery).await,
             // An unsent event was abandoned. If the timeout has expired too, this fails at once.
             Err(Failure::Overdue) if self.can_stop() => {
@@ -96,6 +106,7 @@ impl WalLoop<'_> {
                 StreamEvent::Passed => continue,
                 StreamEvent::Ended => return Err(Failure::StreamEnded),
             }
+            self.catch_up.observe(upstream);
             self.delivery.gather(upstream.is_backlog());
             upstream.pause_if_busy().await;
 
@@ -121,10 +132,23 @@ impl WalLoop<'_> {
             let is_between_transactions = self.transactions.current().is_none();
             let delivered = || self.stream.delivered(self.delivery);
             if is_between_transactions && self.backfiller.gaps.take_backfill_request(delivered) {
+                // A backfill can take longer than a round. The next preflight requests it again.
+                if self.stream.upstream.is_in_round() {
+                    return Ok(ControlFlow::Break(()));
+                }
                 Box::pin(self.backfiller.run_during(&mut self.stream, self.delivery)).await?;
                 if self.stream.stop.is_requested() {
                     return Ok(ControlFlow::Break(()));
                 }
+            }
+
+            if is_between_transactions && self.catch_up.is_due() {
+                self.delivery.send_gathered();
+                let upstream = &mut self.stream.upstream;
+                let begin = self
+                    .catch_up
+                    .begin(upstream, inbound, self.delivery.confirmed());
+                Box::pin(begin).await?;
             }
 
             let Some(data) = self.stream.upstream.stream().data(inbound)? else {
@@ -153,11 +177,14 @@ impl WalLoop<'_> {
         }
     }
 
-    /// Returns whether the loop can stop here: a stop was requested or the skip is complete, and no
-    /// transaction is partly sent.
+    /// Returns whether the loop can stop here: a stop was requested, or the skip or the round is complete,
+    /// and no transaction is partly sent.
     fn can_stop(&self) -> bool {
+        let is_round_over = self.stream.upstream.round_end().is_some();
         !self.delivery.is_inside_sent_transaction()
-            && (self.stream.stop.is_requested() || self.transactions.is_skip_done())
+            && (self.stream.stop.is_requested()
+                || self.transactions.is_skip_done()
+                || is_round_over)
     }
 
     fn handle_keepalive(&mut self, keepalive: Keepalive) -> Result<(), Failure> {

@@ -3,10 +3,11 @@
 //! - `state` is the WAL and the slot, and `catalog` has the tables and the publication.
 //! - `holding_slot` has the position until that slot exists, and `lost_slot` after its loss.
 //! - `recovery` restarts, promotes and restores the server.
-//! - `sender` streams them over a pipe, in the `pgoutput` format.
+//! - `sender` streams them over a pipe, in the `pgoutput` format, and `batch` returns them to SQL.
 //! - `session` runs the other statements, with the `facts` that they report, and a `reader` for rows.
 //! - `stores` has the connector's state, from which `losses` decides which events need not be delivered.
 
+mod batch;
 mod catalog;
 mod facts;
 mod former_slots;
@@ -40,9 +41,10 @@ use crate::simulation::oracle::{EventNumber, Row};
 use crate::simulation::process::Process;
 use crate::simulation::world::{World, delay};
 use crate::source::postgres::{
-    Inbound, ReplicationStream, Server, SlotServer, SlotSession, SourceError, SourceOptions,
-    SystemIdentity, TimelineSwitch,
+    BatchOwner, Inbound, OpenedBatch, ReplicationStream, Server, SlotServer, SlotSession,
+    SourceError, SourceOptions, SystemIdentity, TimelineSwitch,
 };
+use batch::SimulatedBatch;
 use state::State;
 
 type Result<T, E = SourceError> = std::result::Result<T, E>;
@@ -262,5 +264,15 @@ impl SlotServer for Client {
         };
         let stream = ReplicationStream::over(io, options, pid);
         Ok((stream, Inbound::default(), system))
+    }
+
+    async fn open_batch(
+        &self,
+        _: &SourceOptions,
+        owner: &BatchOwner,
+        original: &SlotName,
+    ) -> Result<OpenedBatch> {
+        let link = self.0.network.connect(&self.1).await?;
+        SimulatedBatch::open(&self.0, link, owner, original).await
     }
 }

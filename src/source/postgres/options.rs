@@ -50,6 +50,8 @@ pub struct SourceOptions {
     pub snapshot_order: Vec<String>,
     /// Maximum interval between status updates (`status.update.interval.ms`, 10 s).
     pub status_interval: Duration,
+    /// The WAL in one batch of a backlog, or 0 for no batches (`outboxd.catch.up.batch.bytes`).
+    pub batch_bytes: u64,
 }
 
 impl SourceOptions {
@@ -215,6 +217,7 @@ impl SourceOptions {
             snapshot: SnapshotMode::Initial,
             snapshot_order: Vec::new(),
             status_interval: Duration::ZERO,
+            batch_bytes: 0,
         }
     }
 }

@@ -10,12 +10,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::stream::{BoxStream, StreamExt};
 
+use super::stream::batch::SqlBatch;
 use super::{
-    Addition, CatalogWrites, Database, Facts, FirstStartFacts, Horizon, Inbound, LastInspection,
-    Observation, OrderFacts, RecordedSlot, ReplicationStream, RestoredRows, RouteStats,
-    RowCompletion, RowReader, RowSearch, Server, SlotFacts, SlotOwner, SlotReader, SnapshotSession,
-    SourceError, SourceOptions, Standbys, StateComments, StoredSize, StreamFacts, SystemIdentity,
-    TableHistories, TimelineSwitch, TupleVersion, VersionVisitor, lock_wait,
+    Addition, Batch, BatchOwner, BatchRefusal, CatalogWrites, Database, Facts, FirstStartFacts,
+    Horizon, Inbound, LastInspection, Observation, OrderFacts, RecordedSlot, ReplicationStream,
+    RestoredRows, RouteStats, RowCompletion, RowReader, RowSearch, Server, SlotFacts, SlotOwner,
+    SlotReader, SnapshotSession, SourceError, SourceOptions, Standbys, StateComments, StoredSize,
+    StreamFacts, SystemIdentity, TableHistories, TimelineSwitch, TupleVersion, VersionVisitor,
+    lock_wait,
 };
 use crate::model::{
     Column, ConnectorIdentity, Lsn, Relation, RelationId, ReplicaAddress, SlotName, TableFacts,
@@ -24,6 +26,7 @@ use crate::model::{
 use crate::source::table::{CapturedTable, OutboxFacts, RowCondition, Table};
 
 type Result<T> = std::result::Result<T, SourceError>;
+pub(crate) type OpenedBatch = std::result::Result<Box<dyn Batch>, BatchRefusal>;
 
 /// The servers that a connector's settings lead to.
 ///
@@ -71,6 +74,15 @@ pub(crate) trait SlotServer: Send + Sync {
         server: &Server,
         wal_sender_timeout: Option<Duration>,
     ) -> Result<(ReplicationStream, Inbound, SystemIdentity)>;
+
+    /// Copies the configured slot, or the copy of the previous batch. Must refuse unless `owner` holds the
+    /// configured slot on this very server (rule R1).
+    async fn open_batch(
+        &self,
+        options: &SourceOptions,
+        owner: &BatchOwner,
+        original: &SlotName,
+    ) -> Result<OpenedBatch>;
 }
 
 /// Real servers, reached over the network.
@@ -113,6 +125,16 @@ impl SlotServer for NetworkServer {
         wal_sender_timeout: Option<Duration>,
     ) -> Result<(ReplicationStream, Inbound, SystemIdentity)> {
         ReplicationStream::start_as(Some(connector), options, server, wal_sender_timeout).await
+    }
+
+    async fn open_batch(
+        &self,
+        options: &SourceOptions,
+        owner: &BatchOwner,
+        original: &SlotName,
+    ) -> Result<OpenedBatch> {
+        let batch = SqlBatch::open(options, owner, original).await?;
+        Ok(batch.map(|batch| Box::new(batch) as Box<dyn Batch>))
     }
 }
 

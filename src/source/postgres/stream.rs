@@ -2,10 +2,12 @@
 //!
 //! - `walmsg` parses the walsender's messages.
 //! - `pgoutput` decodes the plugin messages that they contain.
+//! - `batch` reads the same messages with SQL, which is faster for a backlog.
 //! - `following` streams new commits through a temporary slot.
 //! - `timeline` reads the timeline history.
 //! - `window` observes and sizes the socket's receive buffer.
 
+pub(super) mod batch;
 pub(super) mod following;
 pub mod pgoutput;
 pub(super) mod timeline;
@@ -138,6 +140,8 @@ impl ReplicationStream {
         if let Some(sql) = connector.map(announcement_sql) {
             connection.execute("setting up the session", &sql).await?;
         }
+
+        batch::free_confirmed_wal(&mut connection, options).await?;
 
         let system = identify_system(&mut connection).await?;
         let (stream, inbound) = Self::begin(options, options.slot.as_str(), connection).await?;

@@ -8,6 +8,7 @@
 //! events from the stream, which outboxd must report along with a command that replays them.
 //! `GAPS=only` injects one gap of each kind and no other faults. `EXACTLY_ONCE=1` runs two replicas
 //! that use transactions, adds takeovers and coordinator faults, and tolerates no duplicate.
+//! `BATCHES=1` adds unrelated WAL, so that backlogs are read in batches.
 
 mod outcome;
 mod sampler;
@@ -16,6 +17,8 @@ mod testbed;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use tokio::task::JoinSet;
 
 use self::outcome::{Deliveries, Outcome};
 use self::sampler::Sampler;
@@ -26,6 +29,7 @@ use crate::support::chaos::connections::{Disruption, Endpoint};
 use crate::support::chaos::lanes::{Faults, alternate, run_each_kind, run_lanes};
 use crate::support::chaos::supervisor::Supervisor;
 use crate::support::chaos::{is_exactly_once, setting};
+use crate::support::database::try_connect;
 use crate::support::second_slot::SecondSlot;
 use crate::support::seed;
 use crate::support::topic::isolation;
@@ -44,6 +48,7 @@ struct ChaosRun {
     brokers: usize,
     gaps: GapMode,
     is_exactly_once: bool,
+    has_batches: bool,
     /// A failpoint that makes outboxd violate a rule.
     failpoint: Option<String>,
 }
@@ -71,6 +76,7 @@ impl ChaosRun {
                 Some(other) => panic!("GAPS must be 1 or only, not {other}"),
             },
             is_exactly_once: is_exactly_once(),
+            has_batches: setting::<u8>("BATCHES").is_some_and(|value| value != 0),
             failpoint: setting("BREAK"),
         }
     }
@@ -95,6 +101,10 @@ impl ChaosRun {
             _ => WRITERS,
         };
         let load = Workload::start_mixed(&database, writers, random.u64(..)).await;
+        let mut unrelated_writer = JoinSet::new();
+        if self.has_batches {
+            unrelated_writer.spawn(skip_wal(database.services.pg_port));
+        }
         let sampler = Sampler::start(
             &database,
             &testbed.topic,
@@ -112,6 +122,7 @@ impl ChaosRun {
             None => run_each_kind(&testbed, lanes).await,
         };
         testbed.clear_faults();
+        drop(unrelated_writer);
         let duration = started.elapsed();
 
         database.reconnect().await;
@@ -200,6 +211,18 @@ impl ChaosRun {
     }
 }
 
+/// Moves the WAL on by 32 MB per second, with points at which decoding can start. The server may be away.
+async fn skip_wal(port: u16) {
+    let mut ticks = tokio::time::interval(Duration::from_millis(500));
+    loop {
+        ticks.tick().await;
+        if let Ok(session) = try_connect(port, "postgres").await {
+            let sql = "SELECT pg_switch_wal(), pg_log_standby_snapshot()";
+            drop(session.batch_execute(sql).await);
+        }
+    }
+}
+
 /// Formats the command that reproduces the run.
 impl std::fmt::Display for ChaosRun {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -212,6 +235,9 @@ impl std::fmt::Display for ChaosRun {
         }
         if self.is_exactly_once {
             write!(f, " EXACTLY_ONCE=1")?;
+        }
+        if self.has_batches {
+            write!(f, " BATCHES=1")?;
         }
         match self.gaps {
             GapMode::Never => {}
@@ -254,6 +280,7 @@ async fn stream_gaps_are_reported_as_missing_events() {
         brokers: 1,
         gaps: GapMode::Only,
         is_exactly_once: false,
+        has_batches: false,
         failpoint: None,
     })
     .await;
@@ -268,6 +295,7 @@ async fn sampler_detects_confirmation_before_acknowledgement() {
         brokers: 1,
         gaps: GapMode::Never,
         is_exactly_once: false,
+        has_batches: false,
         failpoint: Some("confirm-on-enqueue".to_owned()),
     };
     // No record reaches the broker during the stall, and the sampler does not use the proxy.

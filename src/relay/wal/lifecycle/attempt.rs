@@ -15,6 +15,7 @@ use crate::relay::error::Failure;
 use crate::relay::event::translation;
 use crate::relay::stop::Stop;
 use crate::relay::wal::backfill::Backfiller;
+use crate::relay::wal::catch_up::CatchUp;
 use crate::relay::wal::cluster;
 use crate::relay::wal::findings::SlotUse;
 use crate::relay::wal::first_start::PendingSnapshot;
@@ -26,11 +27,12 @@ use crate::relay::wal::relations::UnappliedRelations;
 use crate::relay::wal::repair::{Repair, RepairSink};
 use crate::relay::wal::resumption::GuaranteeStart;
 use crate::relay::wal::snapshot::InitialSnapshot;
-use crate::relay::wal::upstream::{FeedbackTimeouts, Upstream};
+use crate::relay::wal::upstream::{BatchSource, FeedbackTimeouts, RoundTimes, Upstream};
 use crate::relay::wal::wal_loop::{SchemaTracker, TransactionTracker, UpdatePolicy, WalLoop};
 use crate::sink::SinkDriver;
 use crate::source::postgres::{
-    HeartbeatServer, Inbound, ReplicationStream, SlotSession, SnapshotMode, SystemIdentity,
+    BatchOwner, HeartbeatServer, Inbound, ReplicationStream, SlotSession, SnapshotMode,
+    SourceOptions, SystemIdentity,
 };
 use crate::translate::EventTranslator;
 
@@ -40,8 +42,8 @@ const LOST_RACE_DELAY: Duration = Duration::from_millis(100);
 type Connection = (ReplicationStream, Inbound, SystemIdentity);
 
 impl WalRelay<'_> {
-    /// Runs one attempt: prepare, connect, relay. Returns `Ok` only if a stop was requested or the
-    /// skip is complete.
+    /// Runs one attempt: prepare, connect, relay. Returns `Ok` only if a stop was requested, or the
+    /// skip or a round of batches is complete.
     pub(super) async fn stream(&mut self, stop: &Stop) -> Result<(), Failure> {
         let config = self.config;
         let source = &config.source;
@@ -54,6 +56,8 @@ impl WalRelay<'_> {
         let translator = self.on_connected(&mut prepared, &system, stream.backend_pid())?;
         Box::pin(self.detect_skipped_event(&prepared)).await;
 
+        let follows_round = self.catch_up.last_round.is_some();
+        let batches = self.batch_source(&prepared, &system, stream.backend_pid());
         let timeouts = FeedbackTimeouts::new(source.status_interval, prepared.wal_sender_timeout);
         let mut upstream = Upstream::new(stream, timeouts, status.clone());
         let disconnect = self
@@ -104,6 +108,7 @@ impl WalRelay<'_> {
                 monitor: &self.monitor,
                 health,
             },
+            catch_up: CatchUp::new(batches, &mut self.catch_up, &self.monitor),
             hold: MessageHold::new(&translator, prepared.update_evidence.clone()),
             translator,
             delivery,
@@ -129,22 +134,37 @@ impl WalRelay<'_> {
             poison: &config.poison,
             status,
         };
-        if std::mem::replace(&mut self.has_streamed, true) {
+        if std::mem::replace(&mut self.has_streamed, true) && !follows_round {
             status.metrics().reconnects.increment(1);
         }
 
-        // These tasks end with the attempt, when their handles are dropped.
+        // These tasks end with the stream, when their handles are dropped.
         let _heartbeats = start_heartbeats(config, &prepared, &sink)?;
-        let mut tasks = (self.start_tasks)();
-        if cluster::is_unrecorded(&prepared.stored, config) {
-            let server = prepared.server.clone();
-            tasks.spawn(cluster::record(self.gaps.clone(), config.clone(), server));
-        }
+        let catch_up = &wal_loop.catch_up;
+        let next_round = catch_up.is_due().then_some(catch_up.times().limit);
+        let tasks = async {
+            // Cleanup and audits would begin again with every round.
+            if let Some(duration) = next_round {
+                sleep(duration).await;
+            }
+
+            let mut tasks = (self.start_tasks)();
+            if cluster::is_unrecorded(&prepared.stored, config) {
+                let server = prepared.server.clone();
+                tasks.spawn(cluster::record(self.gaps.clone(), config.clone(), server));
+            }
+            std::future::pending().await
+        };
 
         if is_start_notable {
             log_stream_start(config, &prepared);
         }
-        match Box::pin(wal_loop.run(inbound)).await {
+        let outcome = tokio::select! {
+            biased;
+            never = tasks => never,
+            outcome = Box::pin(wal_loop.run(inbound)) => outcome,
+        };
+        match outcome {
             Ok(()) => Ok(()),
             Err(error) => Err(self.annotate_error(error, &prepared).await),
         }
@@ -270,6 +290,30 @@ impl WalRelay<'_> {
         self.monitor
             .stream_started(std::mem::take(&mut prepared.findings));
         Ok(translator)
+    }
+
+    fn batch_source(
+        &self,
+        prepared: &PreparedStream,
+        system: &SystemIdentity,
+        backend_pid: i32,
+    ) -> BatchSource {
+        let mut options = SourceOptions::clone(&self.config.source);
+        // A skip reads one stream.
+        if self.skip_state.is_some() {
+            options.batch_bytes = 0;
+        }
+
+        BatchSource {
+            servers: self.gaps.shared_servers(),
+            options,
+            owner: BatchOwner {
+                server: prepared.server.clone(),
+                system: system.clone(),
+                backend_pid,
+            },
+            times: RoundTimes::new(prepared.wal_sender_timeout),
+        }
     }
 
     /// Adds the publication's start to the error of a stream that began before it, and has a lost

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use super::CurrentStream;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{Cause, ErrorClass, Problem, advice};
+use crate::model::{Cause, ErrorClass, Lsn, Problem, advice};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::PreflightError;
 use crate::relay::gaps::wal::{Gaps, Stored};
@@ -31,6 +31,7 @@ pub(super) struct SlotCheck {
     stream: u64,
     /// What the current session has last read from the catalog.
     pub(super) last_inspection: Option<LastInspection>,
+    pub(super) wal_end: watch::Sender<Lsn>,
     warning_log: WarningLog,
     /// The problems of single outboxes that are on the status page.
     table_problems: Vec<Problem>,
@@ -60,6 +61,7 @@ impl SlotCheck {
             preflight_error,
             stream: 0,
             last_inspection: None,
+            wal_end: watch::Sender::default(),
             warning_log: WarningLog::default(),
             table_problems: Vec::new(),
             has_held_on_primary: false,
@@ -84,6 +86,9 @@ impl SlotCheck {
         let recovery_slot = database.slot_facts(&source.slot.recovery()).await?;
         let recovery_slot = recovery_slot.filter(SlotFacts::is_in_this_database);
         self.report_slots(slot.as_ref(), holding_slot.as_ref(), recovery_slot.as_ref());
+
+        let wal_end = slot.as_ref().and_then(|slot| slot.server_lsn);
+        self.wal_end.send_replace(wal_end.unwrap_or_default());
 
         self.gaps.notice_pause(database).await?;
         let holder = slot.as_ref().and_then(|slot| slot.holder.as_ref());

@@ -74,6 +74,7 @@ impl Feedback {
     /// The minimum interval between replies. A server that is shutting down requests thousands of
     /// replies per second.
     const MIN_REPLY_INTERVAL: Duration = Duration::from_millis(10);
+    const UNREAD_INTERVAL: Duration = Duration::from_millis(100);
 
     /// Creates the state for a new connection.
     pub(crate) fn new(timeouts: FeedbackTimeouts, now: Instant) -> Self {
@@ -96,6 +97,17 @@ impl Feedback {
     pub(crate) fn received(&mut self, position: Lsn) {
         let (_, highest) = self.received.get_or_insert((position, position));
         *highest = position.max(*highest);
+    }
+
+    /// Returns the highest position that was received on this connection.
+    pub(crate) fn position(&self) -> Lsn {
+        self.received.map_or(Lsn::ZERO, |(_, highest)| highest)
+    }
+
+    /// Sends updates more often, because only a failed one shows that an unread stream has ended.
+    pub(crate) fn on_unread(&mut self) {
+        let interval = &mut self.timeouts.report_interval;
+        *interval = Self::UNREAD_INTERVAL.min(*interval);
     }
 
     /// Returns as much of the confirmed position as this connection has passed. A position from an

@@ -11,7 +11,7 @@ use super::stores::Stores;
 use crate::model::{ConnectorIdentity, Lsn};
 use crate::simulation::fault::Fault;
 use crate::simulation::link::Link;
-use crate::simulation::options::TABLE_COUNT;
+use crate::simulation::options::{BATCH_BYTES, TABLE_COUNT};
 use crate::simulation::oracle::{EventForm, EventNumber, Row};
 use crate::simulation::world::World;
 use crate::source::postgres::{SourceError, SystemIdentity, TimelineSwitch};
@@ -75,6 +75,8 @@ pub(super) struct State {
     pub(super) earlier_positions: Vec<u64>,
     pub(super) holder: Option<Holder>,
     pub(super) last_pid: i32,
+    /// The positions of the temporary copies whose batches have been decoded.
+    pub(super) batch_copies: BTreeMap<String, u64>,
     /// The end of the furthest transaction that a walsender has decoded.
     pub(super) decoded: u64,
     /// The transactions that the slot has decoded, and the number of resets of that statistic.
@@ -126,6 +128,7 @@ impl State {
             earlier_positions: Vec::new(),
             holder: None,
             last_pid: 100,
+            batch_copies: BTreeMap::new(),
             decoded: 0,
             reads: 0,
             resets: 0,
@@ -202,6 +205,9 @@ impl State {
         if fastrand::u8(..4) == 0 {
             // Another table's change.
             self.append();
+        }
+        if self.world.options.is_busy {
+            self.wal_end += BATCH_BYTES / 4;
         }
         true
     }

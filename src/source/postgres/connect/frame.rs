@@ -61,6 +61,11 @@ impl Inbound {
         Ok(count)
     }
 
+    /// Adds messages that do not come from the socket.
+    pub(crate) fn append(&mut self, messages: BytesMut) {
+        self.buffer.unsplit(messages);
+    }
+
     /// Returns the body of the next message if it is a complete CopyData message. The message
     /// remains buffered until [`Self::consume_copy_data`] is called.
     ///

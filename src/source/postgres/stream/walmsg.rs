@@ -90,6 +90,41 @@ pub fn parse(content: &[u8]) -> Result<WalMessage<'_>, DecodeError> {
     }
 }
 
+impl XLogData<'_> {
+    /// Appends the message as a complete CopyData frame.
+    pub(super) fn encode(&self, out: &mut BytesMut) {
+        /// The length field itself, the kind, two positions and the time.
+        const HEADER_LENGTH: usize = 4 + 1 + 2 * 8 + 8;
+
+        out.put_u8(b'd');
+        // The server's messages are shorter than 1 GB.
+        out.put_u32((HEADER_LENGTH + self.data.len()) as u32);
+
+        out.put_u8(b'w');
+        for _ in ["start", "WAL end"] {
+            out.put_u64(self.start.offset());
+        }
+        out.put_i64(self.send_time.0);
+        out.put_slice(self.data);
+    }
+}
+
+impl Keepalive {
+    /// Appends the message as a complete CopyData frame.
+    pub(super) fn encode(&self, out: &mut BytesMut) {
+        /// The length field itself, the kind, the position, the time and the reply flag.
+        const FRAME_LENGTH: u32 = 4 + 1 + 8 + 8 + 1;
+
+        out.put_u8(b'd');
+        out.put_u32(FRAME_LENGTH);
+
+        out.put_u8(b'k');
+        out.put_u64(self.wal_end.offset());
+        out.put_i64(self.send_time.0);
+        out.put_u8(u8::from(self.reply_requested));
+    }
+}
+
 impl StatusUpdate {
     /// Appends the update as a complete CopyData frame.
     pub fn encode(&self, out: &mut BytesMut) {

@@ -91,6 +91,9 @@ impl Outcome {
         if self.chaos_run.has_several_clients() && self.spread_producers() == 0 {
             violations.push("no producer had several clients".to_owned());
         }
+        if self.chaos_run.has_batches && self.rounds() == 0 {
+            violations.push("no backlog was read in batches".to_owned());
+        }
         if self.premature_samples > 0 {
             violations.push(format!(
                 "{} LSNs confirmed prematurely",
@@ -130,6 +133,10 @@ impl Outcome {
         self.log.matches("partitions are now spread over").count()
     }
 
+    fn rounds(&self) -> usize {
+        self.log.matches("catching up in batches").count()
+    }
+
     fn exactly_once_violations(&self) -> Vec<String> {
         let mut violations = Vec::from_iter(exactly_once::find_fallback(&self.log));
         if self.sequence_verdict.duplicates > 0 {
@@ -150,7 +157,7 @@ impl Outcome {
         println!(
             "seed {}: {} faults in {:.0?}, {} events in {} transactions, missing {}, unexpected {}, \
              out of order {}, confirmed prematurely in {} of {} samples, duplicates {}, restarts {}, \
-             replayed {}, clients added {} times, caught up in {:.1?}; to reproduce: {}",
+             replayed {}, clients added {} times, {} rounds of batches, caught up in {:.1?}; to reproduce: {}",
             self.chaos_run.seed,
             self.faults.effective(),
             self.duration,
@@ -169,6 +176,7 @@ impl Outcome {
             self.exit_counts.values().sum::<usize>(),
             self.replayed,
             self.spread_producers(),
+            self.rounds(),
             self.catch_up_time,
             self.chaos_run
         );

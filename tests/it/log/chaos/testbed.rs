@@ -83,6 +83,9 @@ impl Testbed {
             if run.is_exactly_once {
                 exactly_once::enable(&mut setup, &database);
             }
+            if run.has_batches {
+                setup.set("outboxd.catch.up.batch.bytes", "64000000");
+            }
             if run.has_several_clients() {
                 setup.use_several_kafka_clients();
                 setup.set("outboxd.kafka.max.clients", &(PARTITIONS + 1).to_string());
