@@ -130,7 +130,7 @@ pub const fn shape(
     events: u64,
     size: &'static str,
     per_transaction: u64,
-    pub unrelated_rows: u32,
+    unrelated_rows: u32,
 ) -> BacklogShape {
     BacklogShape {
         name,

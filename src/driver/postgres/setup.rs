@@ -330,9 +330,6 @@ impl Setup<'_> {
         for warning in warnings.chain(survey.unknown.iter().cloned()) {
             output.notice(&format_args!("warning: {}", warning.what));
         }
-        if situation.slots.recovery.exists() && !situation.slots.configured.has_position() {
-            output.notice(&"warning: the replication slot was lost; to resume delivery, run `outboxd setup FILE --apply --resume`");
-        }
 
         let is_taken_over = self.request.takes_over && owner.reader_pid.is_none();
         let difference = survey.owner_finding().filter(|_| !is_taken_over);
@@ -346,7 +343,8 @@ impl Setup<'_> {
         if let Some(doubt) = survey.missing_slot_finding() {
             return Ok(Err(doubt.to_string()));
         }
-        if situation.is_slot_lost() && !resumes || situation.slots.configured == Slot::Foreign {
+        if situation.awaits_resumption() && !resumes || situation.slots.configured == Slot::Foreign
+        {
             let reasons = Vec::from_iter(survey.slot_findings().iter().map(Finding::to_string));
             return Ok(Err(reasons.join(". Also: ")));
         }

@@ -276,6 +276,14 @@ async fn connector_without_a_store_recognises_its_events_in_the_topic() {
         .await;
 
     site.assert_waits("the topics have events of the outbox");
+
+    // Only the recovery slot now shows the loss.
+    let setup = site.setup.run_command("setup", &["--apply"]);
+    assert!(
+        setup.code == 3 && setup.stderr.contains("--resume"),
+        "{setup}"
+    );
+    assert_eq!(site.database.slot_column("active").await, None);
     site.assert_command_repairs().await;
 }
 

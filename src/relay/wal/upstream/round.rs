@@ -46,8 +46,11 @@ impl Round {
 
     /// Waits for more messages, or for the end of the round. Cancel-safe.
     ///
+    /// A failed batch ends the round like any other, so that no event is in flight when the slot is free. The
+    /// stream then shows whether it was the batch's or the changes' fault.
+    ///
     /// # Errors
-    /// Every error can be retried. The stream then shows whether it was the batch's or the changes' fault.
+    /// Fails if the round has ended within a transaction.
     pub(super) async fn receive(&mut self, inbound: &mut Inbound) -> Result<(), SourceError> {
         self.wanted_at = Some(Instant::now());
         if let Some(messages) = self.chunks.recv().await {
@@ -55,14 +58,14 @@ impl Round {
             return Ok(());
         }
 
-        match self.reader.join_next().await {
-            Some(Ok(Ok(end))) => {
-                self.end = Some(end);
-                Ok(())
-            }
-            Some(Ok(Err(error))) => Err(abandoned(&error.to_string())),
-            _ => Err(abandoned("a partly sent transaction is not among them")),
+        let Some(Ok(outcome)) = self.reader.join_next().await else {
+            return Err(abandoned("they have ended within a transaction"));
+        };
+        if let Err(error) = &outcome {
+            tracing::warn!(error = %error, "A batch has failed, so catching up continues with the stream.");
         }
+        self.end = Some(outcome.unwrap_or(RoundEnd::Finished));
+        Ok(())
     }
 
     /// Lets the server drop the batches. The round has no time limit from now on.

@@ -136,7 +136,7 @@ fn ask(config: &PostgresSettings, evidence: &str) -> Finding {
     let fix = advice(format!(
         "start outboxd, which holds a position and prints the next step; only at a first start, or after a \
          change of slot.name, run `{}` instead, which leaves the rows out",
-        command(config, "setup", "--apply --take-over")
+        take_over(config)
     ));
     Finding::error(message, fix).with_cause(Cause::PositionLost)
 }
@@ -149,7 +149,13 @@ fn wait_for_topics(config: &PostgresSettings) -> Finding {
     );
     let fix = advice(format!(
         "make sure that the brokers can be reached; only at a first start, `{}` answers in their place",
-        command(config, "setup", "--apply --take-over")
+        take_over(config)
     ));
     Finding::wait(message, fix).with_cause(Cause::BrokerUnavailable)
+}
+
+/// The role does not own the publication, or it would have a store.
+fn take_over(config: &PostgresSettings) -> String {
+    let arguments = "--apply --take-over --as postgres://ADMIN@HOST:PORT";
+    command(config, "setup", arguments)
 }
