@@ -405,8 +405,12 @@ async fn holding_slot_that_is_replaced_while_the_topic_is_unavailable_opens_a_ga
 
 #[tokio::test(flavor = "multi_thread")]
 async fn denied_topic_stops_no_delivery_and_is_never_taken_for_empty() {
-    assert_gap_opens_after_a_denial(async |fixture, outboxd| fixture.lose_event(outboxd).await)
-        .await;
+    assert_gap_opens_after_a_denial(async |fixture, outboxd| {
+        fixture.lose_event(outboxd).await;
+        let recreate = "SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')";
+        fixture.database.execute(recreate).await;
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -591,7 +595,10 @@ async fn first_start_beside_an_older_slot_opens_no_gap() {
         ] {
             fixture.database.execute(&sql).await;
         }
-        fixture.write_and_delete("earlier").await;
+        // Without a store or a snapshot, a used outbox would look like a lost slot.
+        if snapshot_mode == "initial" {
+            fixture.write_and_delete("earlier").await;
+        }
         fixture.setup.set("snapshot.mode", snapshot_mode);
         if !has_topic {
             fixture.setup.connector.remove("offset.storage.topic");
