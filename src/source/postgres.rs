@@ -93,6 +93,7 @@ pub(crate) use session::slot_trial::{Decoding, SlotTrial};
 pub use session::snapshot::SnapshotSession;
 pub use session::standbys::Standbys;
 pub(crate) use session::state::{Comment, StateComments};
+pub(crate) use session::tables::unused_tables_sql;
 pub(crate) use slot_rows::SlotReader;
 pub(crate) use slot_server::{NetworkServer, SlotServer, SlotSession};
 #[cfg(test)]

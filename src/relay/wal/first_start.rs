@@ -42,7 +42,7 @@ pub(super) struct FirstStart<'c> {
     gaps: Gaps,
     status: &'c ops::ConnectorStatus,
     pub(super) holding_slot: HoldingSlot<'c>,
-    table_wait: TableWait<'c>,
+    pub(super) table_wait: TableWait<'c>,
     /// The server process that had the claim for the last snapshot.
     pub(super) claimant: Option<i32>,
     /// The configured slot, as it was before the last snapshot.

@@ -345,12 +345,11 @@ impl Situation {
 
     /// Returns whether a first start would leave out rows, although it cannot be told from a lost slot.
     pub(crate) fn may_hide_loss(&self) -> bool {
-        let is_new = self.awaits_table || !self.has_publication;
         self.lacks_store
             && self.is_first_start_due()
             && !self.takes_snapshot
             && !self.drops_slot_on_stop
-            && !is_new
+            && self.has_publication
     }
 
     /// Returns whether the existing rows must be sent although the configured slot exists. Such a snapshot

@@ -345,10 +345,17 @@ impl WalPreflight<'_, '_> {
     ) -> Result<Effect, Failure> {
         let slots = survey.situation.slots;
         let is_missing = !slots.configured.exists();
-        let is_first_outbox = is_missing && self.first_start.has_waited();
-        let Some(judge) = self.older_rows_judge.filter(|_| !is_first_outbox) else {
+        let Some(judge) = self.older_rows_judge else {
             return Ok(Effect::StillValid);
         };
+        let table_wait = &self.first_start.table_wait;
+        if is_missing
+            && table_wait
+                .has_seen_creation(database, &survey.facts.stream)
+                .await?
+        {
+            return Ok(Effect::StillValid);
+        }
 
         let verdict = judge(survey).await;
         if verdict.is_err() && is_missing {
@@ -409,6 +416,8 @@ impl WalPreflight<'_, '_> {
             && situation.slots.configured.is_gone()
         {
             status.set_recovery_slot(Some((source.slot.recovery().to_string(), recovery.view())));
+        } else if outcome == Outcome::Stream {
+            status.set_recovery_slot(None);
         }
 
         let mut findings = survey.findings(survey.checklist.clone(), survey.slot_findings());

@@ -242,6 +242,20 @@ impl<'c> TableWait<'c> {
         Ok(None)
     }
 
+    /// Returns whether every outbox was created during this wait, so that no earlier slot can have had its events.
+    pub(super) async fn has_seen_creation(
+        &self,
+        database: &dyn SlotSession,
+        stream: &StreamFacts,
+    ) -> Result<bool, SourceError> {
+        // A wait without a position has no publication either.
+        let Some(boundary) = self.held else {
+            return Ok(self.has_begun);
+        };
+        let tables = Vec::from_iter(stream.tables.iter().map(|outbox| outbox.table.id));
+        database.are_created_since(&tables, boundary.next_xid).await
+    }
+
     /// Returns whether every outbox was created after the held position, and has been published from
     /// its beginning. The stream then has all of its rows, which a snapshot would only repeat.
     pub(super) async fn precedes_outboxes(
@@ -251,8 +265,8 @@ impl<'c> TableWait<'c> {
         first_start: &FirstStartFacts,
         held: Lsn,
     ) -> Result<bool, SourceError> {
-        let boundary = self.held.filter(|boundary| boundary.position == held);
-        let Some((boundary, publication)) = boundary.zip(stream.publication.as_ref()) else {
+        let is_held = self.held.is_some_and(|boundary| boundary.position == held);
+        let Some(publication) = stream.publication.as_ref().filter(|_| is_held) else {
             return Ok(false);
         };
 
@@ -264,7 +278,6 @@ impl<'c> TableWait<'c> {
             return Ok(false);
         }
 
-        let tables = Vec::from_iter(stream.tables.iter().map(|outbox| outbox.table.id));
-        database.are_created_since(&tables, boundary.next_xid).await
+        self.has_seen_creation(database, stream).await
     }
 }

@@ -76,7 +76,7 @@ pub(super) mod standbys;
 pub(super) mod state;
 mod survey;
 mod switchover;
-mod tables;
+pub(super) mod tables;
 pub(super) mod takeover;
 mod temporary_copy;
 #[cfg(test)]

@@ -9,6 +9,7 @@ use crate::support::missing_events::{wait_for_open_gap, wait_until_gaps_close};
 use crate::support::outboxd::Outboxd;
 use crate::support::proxy::{Fault, Framing, Proxy};
 use crate::support::role::Role;
+use crate::support::worker::{WorkerSetup, registrable};
 use crate::support::{eventually, topic};
 use site::{Site, write};
 
@@ -358,22 +359,100 @@ async fn connector_without_a_store_asks_if_its_outbox_is_used_but_empty() {
     site.assert_waits("the outbox's rows have been deleted");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn connector_without_a_store_asks_if_its_outbox_was_emptied_while_it_held_a_position() {
+    let mut site = site_without_a_store().await;
+    lose_unrecorded_slot(&site).await;
+
+    let absent_broker = Proxy::new(Framing::Kafka).await;
+    site.setup.set_kafka_address(&absent_broker.address());
+    let mut outboxd = site.setup.spawn();
+    outboxd.wait_for_log("which holds position").await;
+    outboxd.kill();
+    site.execute("DELETE FROM outbox").await;
+
+    site.setup.set_kafka_address(&site.database.services.kafka);
+    site.assert_waits("the outbox's rows have been deleted");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connector_without_a_store_asks_although_its_used_outbox_lacks_a_column() {
+    let site = site_without_a_store().await;
+    lose_unrecorded_slot(&site).await;
+    site.execute("ALTER TABLE outbox RENAME payload TO body")
+        .await;
+
+    // Only a registered connector waits for a column. The worker's topic is a store only beside Kafka.
+    let absent_broker = Proxy::new(Framing::Kafka).await;
+    let url = format!("amqp://guest:guest@{}", absent_broker.address());
+    let mut connector = registrable(&site.setup);
+    connector.insert("outboxd.sink.type".to_owned(), "rabbitmq".into());
+    connector.insert("outboxd.rabbitmq.url".to_owned(), url.into());
+    let worker = WorkerSetup::new(&site.database).start().await;
+    let (code, response) = worker.api.register("claims", &connector).await;
+    assert_eq!(code, 201, "{response}");
+    worker
+        .process
+        .wait_for_log("cannot tell whether this is a first start")
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connector_without_a_store_asks_unless_it_has_seen_the_awaited_outbox_being_created() {
+    for is_new in [false, true] {
+        let site = site_without_a_store().await;
+        lose_unrecorded_slot(&site).await;
+        let name = &site.database.name;
+        site.execute(&format!(
+            "DROP PUBLICATION {name}; CREATE PUBLICATION {name} FOR ALL TABLES; ALTER TABLE outbox RENAME TO former"
+        ))
+        .await;
+        let outboxd = site.setup.spawn();
+        outboxd.wait_for_ready_status(200).await;
+
+        if is_new {
+            let event = insert_and_delete_sql("outbox", "new");
+            site.execute(&format!(
+                "CREATE TABLE outbox (LIKE former INCLUDING ALL); GRANT SELECT ON outbox TO {name}; {event}"
+            ))
+            .await;
+            keys_until(&site.database, "new").await;
+        } else {
+            site.execute("ALTER TABLE former RENAME TO outbox").await;
+            outboxd
+                .wait_for_log("the topics have events of the outbox")
+                .await;
+        }
+    }
+}
+
 /// Without a connection, `setup` prints the script for an empty database.
 #[tokio::test(flavor = "multi_thread")]
 async fn script_that_was_printed_offline_replaces_no_lost_slot() {
-    let site = site_without_a_store().await;
-    lose_unrecorded_slot(&site).await;
-    site.proxy.set_fault(Fault::Cut);
+    for is_partitioned in [false, true] {
+        let site = site_without_a_store().await;
+        lose_unrecorded_slot(&site).await;
+        site.execute("DELETE FROM outbox").await;
+        if is_partitioned {
+            site.execute(
+                "ALTER TABLE outbox RENAME TO part;
+                 CREATE TABLE outbox (LIKE part) PARTITION BY HASH (id);
+                 ALTER TABLE outbox ATTACH PARTITION part FOR VALUES WITH (MODULUS 1, REMAINDER 0)",
+            )
+            .await;
+        }
+        site.proxy.set_fault(Fault::Cut);
 
-    let script = site.setup.run_command("setup", &[]).stdout;
-    let start = script.rfind("BEGIN ISOLATION").expect(&script);
-    let end = script.rfind("COMMIT;").expect(&script);
-    let error = site.session.batch_execute(&script[start..end]).await;
-    assert!(
-        format!("{error:?}").contains("may have been lost"),
-        "{error:?}"
-    );
-    assert_eq!(slots(&site.database).await, None);
+        let script = site.setup.run_command("setup", &[]).stdout;
+        let start = script.rfind("BEGIN ISOLATION").expect(&script);
+        let end = script.rfind("COMMIT;").expect(&script);
+        let error = site.session.batch_execute(&script[start..end]).await;
+        assert!(
+            format!("{error:?}").contains("may have been lost"),
+            "{error:?}"
+        );
+        assert_eq!(slots(&site.database).await, None);
+    }
 }
 
 /// The sample of a large table may lack the rows whose topics were used.

@@ -92,7 +92,8 @@ impl Resume<'_> {
             "Would send"
         };
         let period = if is_all {
-            "That is every row, because the time of the loss is unknown"
+            "That is all that the outbox has kept, because the time of the loss is unknown. Events whose rows \
+             were deleted before the held position cannot be sent"
         } else {
             "Some may have been delivered already"
         };

@@ -13,7 +13,8 @@ use crate::relay::WalStore;
 use crate::relay::wal::Survey;
 use crate::relay::wal::findings::conversion::unconverted_slot;
 use crate::source::postgres::{
-    Database, Facts, SnapshotMode, quoted, slot_mark, slot_marking, wrap_in_do_block,
+    Database, Facts, SnapshotMode, quoted, slot_mark, slot_marking, unused_tables_sql,
+    wrap_in_do_block,
 };
 
 const SLOT_SQL: &str = include_str!("../../../../sql/slot.sql");
@@ -132,20 +133,17 @@ pub(super) fn lost_slot_guard(
         return None;
     }
 
-    let is_used = tables.iter().map(|table| {
-        let name = escape_literal(&quoted(table));
-        format!("pg_relation_size({name}) + pg_stat_get_tuples_inserted({name}::regclass) > 0")
-    });
+    let names = Vec::from_iter(tables.iter().map(|table| escape_literal(&quoted(table))));
+    let unused = unused_tables_sql(&format!("ARRAY[{}]::regclass[]", names.join(", ")));
     Some(format!(
         "IF NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = {})
     AND NOT EXISTS (SELECT FROM pg_publication WHERE pubname = {} AND pg_has_role({}, pubowner, 'USAGE'))
-    AND ({} OR {})
+    AND (SELECT count(*) FROM ({unused}) AS unused) < {}
   THEN RAISE 'the outbox is in use, and its slot may have been lost; add --as to outboxd setup'; END IF;",
         escape_literal(source.slot.as_str()),
         escape_literal(source.publication.as_str()),
         escape_literal(&source.user),
-        Vec::from_iter(is_used).join(" OR "),
-        has_rows_sql(tables)
+        names.len()
     ))
 }
 

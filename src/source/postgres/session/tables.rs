@@ -10,6 +10,16 @@ use crate::model::{Column, Relation, RelationId, TableName, TypeOid};
 use crate::source::postgres::{Database, SourceError};
 use crate::source::table::{CapturedTable, OutboxFacts, RowSecurity};
 
+/// Returns the query for those tables in an SQL array that have never had a row, as far as their files and
+/// statistics show.
+pub(crate) fn unused_tables_sql(array: &str) -> String {
+    format!(
+        "{} SELECT outbox FROM partitions GROUP BY outbox
+HAVING bool_and(pg_catalog.pg_relation_size(rel) = 0 AND pg_catalog.pg_stat_get_tuples_inserted(rel) = 0)",
+        PARTITIONS.replace("$1", array)
+    )
+}
+
 impl Database {
     /// Lists all tables and partitioned tables that could be outboxes, before filtering.
     ///
@@ -158,16 +168,12 @@ impl Database {
         Ok(outboxes.iter().filter(has_data).collect())
     }
 
-    /// Returns the tables that have never had a row, as far as their files and statistics show.
+    /// See [`unused_tables_sql`].
     pub(crate) async fn unused_tables(
         &self,
         tables: &[RelationId],
     ) -> Result<HashSet<RelationId>, SourceError> {
-        let sql = format!(
-            "{PARTITIONS} SELECT outbox FROM partitions GROUP BY outbox
-             HAVING bool_and(pg_catalog.pg_relation_size(rel) = 0
-                             AND pg_catalog.pg_stat_get_tuples_inserted(rel) = 0)"
-        );
+        let sql = unused_tables_sql("$1");
         let rows = self
             .query("inspecting the outbox tables", &sql, &[&oids(tables)])
             .await?;

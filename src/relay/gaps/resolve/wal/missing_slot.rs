@@ -11,7 +11,7 @@ use super::audit::BRIEF_AUDIT_TIMEOUT;
 use super::existing_rows::{audit_rows, connect_for_search};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{Cause, advice};
+use crate::model::{Cause, TableName, advice};
 use crate::relay::error::Failure;
 use crate::relay::gaps::resolve::audit::GapAudit;
 use crate::relay::gaps::resolve::resolver::run_on_thread;
@@ -48,32 +48,30 @@ pub(super) fn judge_missing_slot(
     config: PostgresSettings,
 ) -> BoxFuture<'static, Result<OlderRowsVerdict, Failure>> {
     let outboxes = survey.facts.stream.tables.clone();
+    let names = match &survey.awaited {
+        Some(awaited) => awaited.incomplete.clone(),
+        None => Vec::from_iter(outboxes.iter().map(|outbox| outbox.table.name.clone())),
+    };
     let is_held = survey.situation.slots.holding.exists();
-    run_on_thread(move || async move { Box::pin(judge(&config, &outboxes, is_held)).await })
+    run_on_thread(move || async move { Box::pin(judge(&config, &outboxes, &names, is_held)).await })
 }
 
+/// `names` includes the tables that lack a column.
 async fn judge(
     config: &PostgresSettings,
     outboxes: &[OutboxFacts],
+    names: &[TableName],
     is_held: bool,
 ) -> Result<OlderRowsVerdict, Failure> {
-    let source = &config.source;
-    let database = connect_for_search(source).await?;
-    let ids = Vec::from_iter(outboxes.iter().map(|outbox| outbox.table.id));
-    if database.unused_tables(&ids).await?.len() == ids.len() {
+    let database = connect_for_search(&config.source).await?;
+    if database.are_unused(names).await? {
         return Ok(OlderRowsVerdict::default());
     }
 
-    // A table that cannot be read may have rows.
+    // A holding slot proves nothing, because it may be younger than the loss. A table that cannot be read may
+    // have rows.
     let outboxes = Vec::from_iter(outboxes);
-    if is_held {
-        let slot = source.slot.holding();
-        let found = database.outboxes_with_older_rows(&outboxes, &slot, &source.publication);
-        let found = found.await.unless_refused()?;
-        if found.is_some_and(|tables| tables.is_empty()) {
-            return Ok(OlderRowsVerdict::default());
-        }
-    } else if database.has_any_row(&outboxes).await.unless_refused()? == Some(false) {
+    if database.has_any_row(&outboxes).await.unless_refused()? == Some(false) {
         let evidence = format!("{CANNOT_TELL}, because the outbox's rows have been deleted");
         return Ok(lost_slot(config, &evidence));
     }
@@ -148,7 +146,8 @@ fn wait_for_topics(config: &PostgresSettings) -> Finding {
         config.source.slot
     );
     let fix = advice(format!(
-        "make sure that the brokers can be reached; only at a first start, `{}` answers in their place",
+        "make sure that the brokers can be reached; only at a first start, and before outboxd holds a \
+         position, `{}` answers in their place",
         take_over(config)
     ));
     Finding::wait(message, fix).with_cause(Cause::BrokerUnavailable)
