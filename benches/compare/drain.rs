@@ -219,8 +219,8 @@ pub async fn run_relay_for(
     let (half_at, half_count, half_cpu) = half.expect("half of the events arrived");
     let remaining = (events - half_count.min(events)) as f64;
     let per_second = events as f64 / since(ready);
-    // Batches are decoded ahead, which would flatter the second half.
-    let warm_per_second = if is_outboxd && backlog.shape.unrelated_rows > 0 {
+    // outboxd needs no warm-up, and decodes batches ahead, which would flatter its second half.
+    let warm_per_second = if is_outboxd {
         per_second
     } else {
         remaining / since(Some(half_at)).max(0.001)

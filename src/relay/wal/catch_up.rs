@@ -1,7 +1,7 @@
 //! Decides when a stream that is far behind gives way to a round of batches.
 //!
-//! Batches gain only where the server is the bottleneck, because it decodes mostly other tables' changes.
-//! A sample of the stream shows that.
+//! Batches gain only where the server is the bottleneck, because it spends its time on other tables' changes
+//! or on sending small transactions. A sample of the stream shows that.
 
 use tokio::time::Instant;
 
@@ -15,6 +15,8 @@ use crate::source::postgres::Inbound;
 const SAMPLES_PER_BATCH: u64 = 64;
 /// The ratio of WAL to a stream's bytes from which batches are worthwhile.
 const MIN_WAL_RATIO: u64 = 4;
+/// The size below which a transaction costs the server less in a batch, even without other tables.
+const SMALL_TRANSACTION_BYTES: u64 = 1024;
 /// The number of rounds' time for which no round follows one that has finished or failed.
 const PAUSE_IN_ROUNDS: u32 = 3;
 
@@ -72,9 +74,12 @@ impl<'c> CatchUp<'c> {
         }
 
         let before = std::mem::replace(&mut self.sample, now);
-        let is_sparse = now.bytes - before.bytes < distance / MIN_WAL_RATIO;
+        let max_bytes =
+            distance / MIN_WAL_RATIO + (now.positions - before.positions) * SMALL_TRANSACTION_BYTES;
+        // A batch should take no more temporary space than its WAL.
+        let is_worthwhile = now.bytes - before.bytes < max_bytes.min(distance);
         let has_waited = now.broker_waits > before.broker_waits;
-        if before.position == Lsn::ZERO || !is_sparse || has_waited {
+        if before.position == Lsn::ZERO || !is_worthwhile || has_waited {
             return;
         }
 

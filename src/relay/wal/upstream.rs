@@ -44,6 +44,8 @@ pub(crate) struct StreamCounts {
     /// The position before which it has had every transaction, or zero if it has had none.
     pub(crate) position: Lsn,
     pub(crate) bytes: u64,
+    /// The number of commits and keepalives.
+    pub(crate) positions: u64,
     pub(crate) broker_waits: u64,
 }
 
@@ -52,8 +54,7 @@ pub(crate) struct Upstream {
     stream: ReplicationStream,
     feedback: Feedback,
     pacing: Pacing,
-    bytes: u64,
-    broker_waits: u64,
+    counts: StreamCounts,
     /// If set, the stream is not read again.
     round: Option<Round>,
     /// The time at which this task last gave way to others because of [`MAX_TURN`].
@@ -72,8 +73,7 @@ impl Upstream {
             stream,
             feedback: Feedback::new(timeouts, now),
             pacing: Pacing::new(now.into_std()),
-            bytes: 0,
-            broker_waits: 0,
+            counts: StreamCounts::default(),
             round: None,
             turn_started: now,
             status,
@@ -87,14 +87,13 @@ impl Upstream {
     pub(crate) fn counts(&self) -> StreamCounts {
         StreamCounts {
             position: self.feedback.position(),
-            bytes: self.bytes,
-            broker_waits: self.broker_waits,
+            ..self.counts
         }
     }
 
     /// Records that the socket was not read while the loop waited for the broker.
     pub(crate) fn on_broker_wait(&mut self) {
-        self.broker_waits += 1;
+        self.counts.broker_waits += 1;
         self.reset_idle_timer();
     }
 
@@ -132,6 +131,7 @@ impl Upstream {
 
     /// Records a position received in a COMMIT or keepalive message.
     pub(crate) fn on_position(&mut self, position: Lsn) {
+        self.counts.positions += 1;
         self.feedback.received(position);
     }
 
@@ -166,7 +166,7 @@ impl Upstream {
         };
 
         let now = Instant::now();
-        self.bytes += bytes as u64;
+        self.counts.bytes += bytes as u64;
         self.pacing.on_read(bytes, now.into_std());
         self.feedback.reset_idle_timer(now);
         Ok(())

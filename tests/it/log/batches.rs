@@ -1,6 +1,7 @@
-//! A backlog on a busy database is read in batches, which yield exactly what the stream would.
+//! A large backlog is read in batches, which yield exactly what the stream would.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use super::slot_repair::site::Site;
 use crate::support::database::{connect, execute};
@@ -46,14 +47,23 @@ async fn busy_site_for(role: Role, settings: &[&str]) -> (Site, StatementFilter)
 
 /// Writes these versions, each with this many rows of 2 KB in another table. Decoding can start anew at
 /// each checkpoint.
-async fn write_events(site: &Site, versions: std::ops::RangeInclusive<usize>, other_rows: usize) {
+async fn write_events(site: &Site, versions: RangeInclusive<usize>, other_rows: usize) {
+    write_transactions(site, versions, other_rows, 1).await;
+}
+
+async fn write_transactions(
+    site: &Site,
+    versions: RangeInclusive<usize>,
+    other_rows: usize,
+    events_each: usize,
+) {
     let (first, last) = versions.into_inner();
     site.execute(&format!(
         "DO $$ BEGIN FOR n IN {first}..{last} LOOP
              INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
              VALUES (gen_random_uuid(), 'claim', 'k' || n % 10, repeat('T', 400), to_jsonb(n));
              INSERT INTO business SELECT repeat('x', 1900) FROM generate_series(1, {other_rows});
-             COMMIT;
+             IF n % {events_each} = 0 THEN COMMIT; END IF;
              IF n % 200 = 0 THEN CHECKPOINT; END IF;
          END LOOP; END $$"
     ))
@@ -191,7 +201,12 @@ async fn batches_send_the_records_of_the_stream_and_free_the_wal() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stream_is_kept_where_batches_would_not_pay_or_fit() {
-    for case in ["few slots", "few senders", "old transaction", "only events"] {
+    for case in [
+        "few slots",
+        "few senders",
+        "old transaction",
+        "large transactions",
+    ] {
         let settings = match case {
             "few slots" => &["max_replication_slots=2"][..],
             "few senders" => &["max_wal_senders=2"],
@@ -206,9 +221,9 @@ async fn stream_is_kept_where_batches_would_not_pay_or_fit() {
             )
             .await;
         }
-        if case == "only events" {
+        if case == "large transactions" {
             site.setup.set(BATCH_OPTION, "1000000");
-            write_events(&site, 2..=EVENTS, 0).await;
+            write_transactions(&site, 2..=EVENTS, 0, 50).await;
         } else {
             write_backlog(&site).await;
         }
@@ -229,6 +244,17 @@ async fn refused_batch_or_advance_leaves_the_backlog_to_the_stream() {
     assert_delivered(&site, Duplicates::None).await;
     outboxd.wait_for_log("continues with the stream").await;
     assert_eq!(batches(&filter).len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_transactions_get_batches_without_other_tables() {
+    let (mut site, filter) = busy_site(&[]).await;
+    site.setup.set(BATCH_OPTION, "1000000");
+    write_events(&site, 2..=EVENTS, 0).await;
+
+    let _outboxd = site.setup.start().await;
+    assert_delivered(&site, Duplicates::None).await;
+    assert_ne!(batches(&filter), [""; 0]);
 }
 
 /// Each round then has one batch, and the next one continues at once.

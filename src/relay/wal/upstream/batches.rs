@@ -2,6 +2,7 @@
 //!
 //! The server decodes the next batch while this one is received, and holds both until they are read.
 
+use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,8 +23,8 @@ const MIN_STANDBY_MARGIN: u64 = 1 << 20;
 /// The times of a round. The first three count from its start.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RoundTimes {
-    /// No batch is requested later.
-    pub(crate) last_request: Duration,
+    /// No batch is requested whose sending would begin later.
+    pub(crate) last_batch: Duration,
     /// No transaction is begun later.
     pub(crate) last_transaction: Duration,
     /// The round fails. Nothing shows meanwhile that the server still hears the stream, so this must come
@@ -39,7 +40,7 @@ impl RoundTimes {
     pub(crate) fn new(wal_sender_timeout: Duration) -> Self {
         let limit = MAX_ROUND.min(wal_sender_timeout * 3 / 4);
         Self {
-            last_request: limit / 2,
+            last_batch: limit / 2,
             last_transaction: limit * 3 / 4,
             limit,
             request: limit / 6,
@@ -177,21 +178,25 @@ impl BatchSource {
         first: Requested,
         sender: mpsc::Sender<BytesMut>,
     ) -> Result<RoundEnd, SourceError> {
-        let last_request = Instant::now() + self.times.last_request;
+        let last_batch = Instant::now() + self.times.last_batch;
         let mut current = first;
         let mut is_dense = false;
+        let mut received_at = Instant::now();
         loop {
             let mut chunk = current.batch.receive().await?;
+            // If this batch takes as long as the last, the next one is sent only from then on.
+            let next_due_at = Instant::now() + received_at.elapsed();
+            received_at = Instant::now();
 
             let next = if current.is_last || is_dense {
-                Err(RoundEnd::Finished)
-            } else if Instant::now() >= last_request {
-                Err(RoundEnd::Interrupted)
+                Break(RoundEnd::Finished)
+            } else if next_due_at >= last_batch {
+                Break(RoundEnd::Interrupted)
             } else {
                 let copy = current.batch.facts().name.clone();
                 match self.request_next(copy, current.start).await {
-                    Ok(next) => Ok(next),
-                    Err(reason) => Err(end_after(reason)?),
+                    Ok(next) => Continue(next),
+                    Err(reason) => Break(end_after(reason)?),
                 }
             };
 
@@ -203,12 +208,12 @@ impl BatchSource {
                 }
                 chunk = current.batch.receive().await?;
             }
-            is_dense = bytes > current.end.bytes_since(current.start) / 2;
+            is_dense = bytes > current.end.bytes_since(current.start);
 
             match next {
-                Ok(next) => current = next,
-                Err(_) if is_dense => return Ok(RoundEnd::Finished),
-                Err(end) => return Ok(end),
+                Continue(next) => current = next,
+                Break(_) if is_dense => return Ok(RoundEnd::Finished),
+                Break(end) => return Ok(end),
             }
         }
     }

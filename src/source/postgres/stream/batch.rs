@@ -1,7 +1,7 @@
 //! Reads a stretch of a slot's changes with SQL, and turns them into the stream's messages.
 //!
 //! A walsender checks its socket before every WAL record, also those of other tables. The SQL functions do
-//! not, so they decode a busy database about four times as fast. They finish decoding before they send.
+//! not, so they decode two to four times as fast. They finish decoding before they send.
 //!
 //! Each batch has a session and a temporary copy of the slot, which the server drops with that session.
 
