@@ -1,8 +1,8 @@
 //! A query's result that the server keeps, and hands out in parts.
 //!
 //! MySQL runs a cursor's query to its end at once, into an internal temporary table, which needs no
-//! privilege. From then on the session has no transaction, read view or metadata lock. The SQL
-//! library has no cursors, so this uses the binlog's kind of connection.
+//! privilege. From then on the session is idle between two fetches, and has no transaction, read
+//! view or metadata lock. The SQL library has no cursors, so this uses the binlog's kind of connection.
 
 use std::io;
 use std::time::Duration;
@@ -32,8 +32,6 @@ pub(super) struct Cursor {
     exchange: Exchange,
     statement: [u8; 4],
     columns: usize,
-    /// Whether the next rows have been requested.
-    is_fetching: bool,
     server: String,
     /// The longest time for a fetch, or zero for no limit.
     timeout: Duration,
@@ -54,7 +52,6 @@ impl Cursor {
             exchange,
             statement: [0; 4],
             columns: 0,
-            is_fetching: false,
             server: login::address(&options),
             timeout: options.query_timeout,
         };
@@ -116,8 +113,7 @@ impl Cursor {
         }
     }
 
-    /// Passes the next rows to `visitor`, and requests `count` more, which the server produces while these are
-    /// sent. Returns `false`, and disconnects, after the last row.
+    /// Passes up to `count` rows to `visitor`. Returns `false`, and disconnects, after the last row.
     pub(super) async fn fetch(
         &mut self,
         count: usize,
@@ -142,9 +138,7 @@ impl Cursor {
         mut visitor: impl FnMut(TextRow) + Send,
     ) -> Result<bool> {
         let count = u32::try_from(count).unwrap_or(u32::MAX).to_le_bytes();
-        if !std::mem::replace(&mut self.is_fetching, true) {
-            self.send(Command::COM_STMT_FETCH, &count).await?;
-        }
+        self.send(Command::COM_STMT_FETCH, &count).await?;
         let status = loop {
             let packet = self.exchange.receive().await?;
             match parse_end(&packet) {
@@ -154,9 +148,7 @@ impl Cursor {
         };
 
         let has_more = !status.contains(StatusFlags::SERVER_STATUS_LAST_ROW_SENT);
-        if has_more {
-            self.send(Command::COM_STMT_FETCH, &count).await?;
-        } else {
+        if !has_more {
             let quit = [Command::COM_QUIT as u8];
             self.exchange.send_command(&quit).await?;
         }
@@ -197,10 +189,7 @@ async fn connect_like(session: &Connection, options: &MySqlOptions) -> Result<(E
         exchange.execute(statement).await?;
     }
     let zone = literal(zone);
-    // Requested rows stay unread while the broker is slow.
-    let settings = format!(
-        "SET SESSION time_zone = {zone}, wait_timeout = {idle_limit}, net_write_timeout = {idle_limit}"
-    );
+    let settings = format!("SET SESSION time_zone = {zone}, wait_timeout = {idle_limit}");
     exchange.execute(&settings).await?;
     if let Some(database) = setting(1) {
         exchange
