@@ -44,8 +44,6 @@ pub struct RowReader {
     /// The task that keeps the session alive. It ends when this is dropped.
     _keep_alive: JoinSet<()>,
     has_open_scan: AtomicBool,
-    /// Whether the scan is read to its end, without another statement in between.
-    reads_ahead: AtomicBool,
     /// Whether the transaction has ended, so that a pooler can use the backend for other clients.
     is_suspended: AtomicBool,
     /// The name of the cursor from which rows are fetched.
@@ -89,7 +87,6 @@ impl RowReader {
             state,
             _keep_alive: task,
             has_open_scan: AtomicBool::new(false),
-            reads_ahead: AtomicBool::new(false),
             is_suspended: AtomicBool::new(false),
             cursor: CURSOR.to_owned().into(),
             series: parking_lot::Mutex::default(),
@@ -256,8 +253,7 @@ impl RowReader {
             // The end of an earlier `FETCH` is not the end of the table.
             if !batch.is_empty() || !is_resumed {
                 fetch_size.learn(batch.iter());
-                let reads_ahead = self.reads_ahead.load(Ordering::Relaxed);
-                if reads_ahead && unread_rows.is_none() && !batch.is_empty() {
+                if self.series() != Series::None && unread_rows.is_none() && !batch.is_empty() {
                     // The server produces the next rows while these are sent. They wait in the socket.
                     *unread_rows = Some(self.request_rows(fetch_size).await?);
                     tokio::task::yield_now().await;
@@ -279,7 +275,6 @@ impl RowReader {
     pub async fn close(&self) -> Result<(), SourceError> {
         *self.state.unread_rows.lock().await = None;
         self.has_open_scan.store(false, Ordering::Relaxed);
-        self.reads_ahead.store(false, Ordering::Relaxed);
         let close = format!("CLOSE {}", self.cursor.lock());
         self.session.execute(OPERATION, &close).await
     }
@@ -401,8 +396,6 @@ impl TableReader for RowReader {
         selection: &RowSelection,
         extent: Extent,
     ) -> Result<(), DatabaseError> {
-        let reads_ahead = matches!(extent, Extent::All);
-        self.reads_ahead.store(reads_ahead, Ordering::Relaxed);
         match extent {
             Extent::First(count) => Ok(self.open_range(table, selection, 0, count).await?),
             Extent::Unknown | Extent::All => self.open(table, selection).await,
